@@ -9,6 +9,7 @@ import { url } from "@/lib/starcite.ts"
 import { currentUser, signOut } from "@/lib/user.ts"
 import "./styles.css"
 
+// A chat's title would stay in the browser's history after a sign-out.
 export const metadata: Metadata = { title: "Starcite Chat" }
 export const viewport: Viewport = { interactiveWidget: "resizes-content" }
 

@@ -4,7 +4,7 @@ export default function NotFound() {
   return (
     <main className="centered">
       <h1>There is no such chat</h1>
-      <p>It was deleted, or it belongs to another user.</p>
+      <p>It was deleted, is no longer shared, or belongs to another user.</p>
       <Link href="/">Start a new chat</Link>
     </main>
   )

@@ -7,6 +7,7 @@ import {
 import { useEffect, useState } from "react"
 import type { ChatState } from "starcite/ai"
 import { explain } from "./explain.ts"
+import { useIsOutage } from "./outage.ts"
 
 const STALL_MS = 8000
 
@@ -26,14 +27,18 @@ type Props = { chat: UseChatHelpers<UIMessage>; stored: ChatState; isBusy: boole
 /** Says below the messages why the chat does not go on. */
 export function ChatStatus({ chat, stored: { isLoaded, lastStatus, queued }, isBusy }: Props) {
   const isAnswerDue = isBusy || lastStatus === "streaming"
-  const isStalled = useIsStalled(isAnswerDue, chat.messages)
+  const isOutage = useIsOutage()
+  const isStalled = useIsStalled(isAnswerDue && !isOutage, chat.messages)
+  // An error ends with the outage. What was not sent still says so.
+  const { clearError } = chat
+  useEffect(() => (isOutage ? clearError : undefined), [isOutage, clearError])
   const isIncomplete = !isBusy && (lastStatus === "failed" || lastStatus === "lost")
   const problem = chat.error ? explain(chat.error) : isIncomplete && "The answer is incomplete."
   // The answer has reached its step limit, or the user's responses did not reach the route.
   const canContinue = isLoaded && !isAnswerDue && (hasApprovals(chat) || hasOutputs(chat))
   return (
     <>
-      {isBusy && <div className="thinking" />}
+      {(isBusy || (!isLoaded && isOutage)) && <div className="thinking" />}
       {isStalled && (
         <p role="status" className="hint">
           This is taking longer than usual. If the answer has failed, the chat goes on within half a

@@ -10,7 +10,7 @@ import { Message, QueuedMessage } from "./message.tsx"
 import { useNotice } from "./notices.tsx"
 import { Scroller } from "./scroller.tsx"
 import { ShareButton } from "./share-button.tsx"
-import { useTransport } from "./transport-provider.tsx"
+import { useTransport, useTransports } from "./transport-provider.tsx"
 import { Welcome } from "./welcome.tsx"
 
 /** A screen reader gets an answer once it has ended, and not word by word. */
@@ -36,10 +36,12 @@ export function Chat({ id, history, onStart }: Props) {
   const stored = useStoredChat(chat, transport)
   const { details, hasOlder, isLoaded, queued } = stored
   const notify = useNotice()
+  const { addStarted } = useTransports()
   const [sentCount, setSentCount] = useState(0)
 
-  function send(text: string, files?: FileUIPart[]) {
-    chat.sendMessage({ text, files })
+  function send(text: string, files: FileUIPart[] = []) {
+    if (chat.messages.length === 0) addStarted({ transport, title: text || files[0].filename! })
+    chat.sendMessage(text ? { text, files } : { files })
     setSentCount(count => count + 1)
     onStart?.()
   }
@@ -57,9 +59,10 @@ export function Chat({ id, history, onStart }: Props) {
           {hasOlder && <button onClick={loadOlder}>Older messages</button>}
           {/* The history from the server is visible before the transport can change it. */}
           <fieldset disabled={!isLoaded && !chat.error}>
-            {chat.messages.map(message => (
+            {chat.messages.map((message, index) => (
               <Message
-                key={message.id}
+                // All versions of a message share this key, so their buttons keep the focus.
+                key={chat.messages[index - 1]?.id ?? "first"}
                 chat={chat}
                 transport={transport}
                 message={message}
@@ -76,7 +79,15 @@ export function Chat({ id, history, onStart }: Props) {
             />
           ))}
         </Scroller>
-        <Composer onSend={send} onStop={isBusy ? () => chat.stop() : undefined} />
+        <Composer
+          // The start page has another id after each reload.
+          draftId={onStart ? "new" : id}
+          hasUnsent={chat.messages.some(message => details[message.id]?.status === "unsent")}
+          queued={queued}
+          onUnqueue={messageId => transport.unqueue(messageId)}
+          onSend={send}
+          onStop={isBusy ? () => chat.stop() : undefined}
+        />
       </main>
       <div role="status" className="spoken">
         {isBusy ? "Answering" : announcement}

@@ -7,43 +7,49 @@ export function submitOnEnter(event: KeyboardEvent<HTMLTextAreaElement>) {
   event.currentTarget.form?.requestSubmit()
 }
 
+function focusAtEnd(field: HTMLTextAreaElement | null) {
+  field?.focus()
+  field?.setSelectionRange(field.value.length, field.value.length)
+}
+
 type Props = {
   label: string
   text: string
   maxLength?: number
+  isSaving?: boolean
+  /** `undefined` closes the editor. */
+  onChange: (text: string | undefined) => void
   onSave: (text: string) => void
-  onClose: () => void
 }
 
 /** Edits a title or a question in its place. */
-export function Editor({ label, text, maxLength, onSave, onClose }: Props) {
-  function save(event: SubmitEvent<HTMLFormElement>) {
+export function Editor({ label, text, maxLength, isSaving, onChange, onSave }: Props) {
+  function save(event: SubmitEvent) {
     event.preventDefault()
-    const edited = String(new FormData(event.currentTarget).get("edited")).trim()
-    if (edited) onSave(edited)
-    onClose()
+    if (text.trim() && !isSaving) onSave(text.trim())
   }
   function closeOnEscape(event: KeyboardEvent) {
     if (event.key !== "Escape") return
     // The drawer around a title stays open.
     event.preventDefault()
-    onClose()
+    onChange(undefined)
   }
   return (
     <form className="editor" onSubmit={save} onKeyDown={closeOnEscape}>
       <textarea
+        ref={focusAtEnd}
         name="edited"
         aria-label={label}
-        defaultValue={text}
+        value={text}
         maxLength={maxLength}
+        onChange={event => onChange(event.target.value)}
         onKeyDown={submitOnEnter}
-        autoFocus
         required
       />
-      <button type="button" onClick={onClose}>
+      <button type="button" onClick={() => onChange(undefined)}>
         Cancel
       </button>
-      <button className="primary">Save</button>
+      <button className="primary">{isSaving ? "Saving" : "Save"}</button>
     </form>
   )
 }

@@ -1,6 +1,6 @@
 import { StarciteError } from "starcite"
 
-const UNREACHABLE = "The chat cannot be reached. Check your connection, and try again."
+const UNREACHABLE = "The chat could not be reached. Check your connection, and try again."
 const TOO_LARGE = "The message is too large."
 const DELETED = "This chat was deleted."
 

@@ -19,7 +19,10 @@ export function MessageActions({ chat, message, status, onEdit }: Props) {
   const regenerate = () => chat.regenerate({ messageId: message.id })
   const retry = <button onClick={regenerate}>Retry</button>
   const copy = textOf(message) && <CopyButton text={textOf(message)} />
-  const remove = () => chat.setMessages(shown => shown.filter(({ id }) => id !== message.id))
+  function discard() {
+    chat.setMessages(shown => shown.filter(({ id }) => id !== message.id))
+    chat.clearError()
+  }
 
   if (status === "streaming") return null
   if (status === "sending") return <small>Sending</small>
@@ -29,7 +32,7 @@ export function MessageActions({ chat, message, status, onEdit }: Props) {
         <small>Not sent</small>
         {retry}
         {copy}
-        <IconButton icon="close" label="Discard" onClick={remove} />
+        <IconButton icon="close" label="Discard" onClick={discard} />
       </>
     )
   if (message.role === "user") {

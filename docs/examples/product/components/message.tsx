@@ -1,9 +1,9 @@
 import type { UseChatHelpers } from "@ai-sdk/react"
-import { isToolUIPart, type UIMessage } from "ai"
-import { useState } from "react"
+import { isFileUIPart, isToolUIPart, type UIMessage } from "ai"
 import type { MessageDetails, StarciteChatTransport } from "starcite/ai"
 import { textOf } from "@/lib/text.ts"
 import { Attachment } from "./attachment.tsx"
+import { useDraft } from "./drafts.ts"
 import { Editor } from "./editor.tsx"
 import { IconButton } from "./icon.tsx"
 import { MessageActions } from "./message-actions.tsx"
@@ -21,21 +21,15 @@ type Props = {
 }
 
 export function Message({ chat, transport, message, details }: Props) {
-  const [isEditing, setEditing] = useState(false)
+  const [edited, setEdited] = useDraft<string>(`${chat.id}/edit/${message.id}`)
   function edit(text: string) {
-    const files = message.parts.filter(part => part.type === "file")
+    const files = message.parts.filter(isFileUIPart)
     chat.sendMessage({ text, files, messageId: message.id })
+    setEdited(undefined)
   }
 
-  if (isEditing) {
-    return (
-      <Editor
-        label="Question"
-        text={textOf(message)}
-        onSave={edit}
-        onClose={() => setEditing(false)}
-      />
-    )
+  if (edited !== undefined) {
+    return <Editor label="Question" text={edited} onChange={setEdited} onSave={edit} />
   }
   return (
     <article
@@ -51,12 +45,17 @@ export function Message({ chat, transport, message, details }: Props) {
       })}
       <Sources message={message} />
       <footer>
-        <Versions transport={transport} messageId={message.id} version={details?.version} />
+        <Versions
+          transport={transport}
+          messageId={message.id}
+          version={details?.version}
+          onSwitch={chat.clearError}
+        />
         <MessageActions
           chat={chat}
           message={message}
           status={details?.status}
-          onEdit={() => setEditing(true)}
+          onEdit={() => setEdited(textOf(message))}
         />
       </footer>
     </article>
@@ -66,7 +65,10 @@ export function Message({ chat, transport, message, details }: Props) {
 export function QueuedMessage({ message, onRemove }: { message: UIMessage; onRemove: () => void }) {
   return (
     <article className="user" data-status="queued" aria-label="Your queued message">
-      <Text role="user" text={textOf(message)} />
+      {message.parts.filter(isFileUIPart).map((part, index) => (
+        <Attachment key={index} part={part} />
+      ))}
+      {textOf(message) && <Text role="user" text={textOf(message)} />}
       <footer>
         <small>Queued</small>
         <IconButton icon="close" label="Remove from the queue" onClick={onRemove} />

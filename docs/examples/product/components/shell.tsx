@@ -1,16 +1,26 @@
 "use client"
 import Link from "next/link"
-import { useEffect, useRef, useState, type MouseEvent, type ReactNode } from "react"
+import {
+  useEffect,
+  useRef,
+  useState,
+  type MouseEvent,
+  type ReactNode,
+  type SubmitEvent,
+} from "react"
 import { useClient } from "./client-provider.tsx"
+import { hasDrafts } from "./drafts.ts"
 import { focusComposer, useFocusFallback } from "./focus.ts"
 import { Icon, IconButton } from "./icon.tsx"
 import { Sidebar } from "./sidebar.tsx"
+import { useTransports } from "./transport-provider.tsx"
 
 type Props = { user: string; signOut: () => Promise<void>; children: ReactNode }
 
 /** The frame of a signed-in user's pages. On a narrow screen, the sidebar is a drawer. */
 export function Shell({ user, signOut, children }: Props) {
   const starcite = useClient()
+  const { hasAnyInput } = useTransports()
   const [isOpen, setOpen] = useState(false)
   const menu = useRef<HTMLButtonElement>(null)
   useFocusFallback()
@@ -25,6 +35,12 @@ export function Shell({ user, signOut, children }: Props) {
     return () => removeEventListener("keydown", closeOnEscape)
   }, [isOpen])
 
+  function confirmSignOut(event: SubmitEvent) {
+    const hasUnsent = hasAnyInput() || hasDrafts()
+    if (hasUnsent && !confirm("Sign out, and discard what you have not sent?"))
+      event.preventDefault()
+    else starcite.close()
+  }
   function skipToComposer() {
     setOpen(false)
     focusComposer()
@@ -57,7 +73,7 @@ export function Shell({ user, signOut, children }: Props) {
           Skip to the message field
         </button>
         <Sidebar />
-        <form className="account" onSubmit={() => starcite.close()} action={signOut}>
+        <form className="account" onSubmit={confirmSignOut} action={signOut}>
           <span>{user}</span>
           <button>Sign out</button>
         </form>

@@ -1,7 +1,8 @@
 import { useEffect, useState, useSyncExternalStore } from "react"
 import type { SessionRecord, Starcite } from "starcite"
-import { ChatLink } from "./chat-link.tsx"
+import { StoredChatLink } from "./chat-link.tsx"
 import { useClient } from "./client-provider.tsx"
+import { UnsentChats } from "./unsent-chats.tsx"
 
 const PAGE_CHATS = 50
 
@@ -68,9 +69,10 @@ export function Sidebar() {
           Your chats cannot be loaded. <button onClick={() => setFailed(false)}>Reconnect</button>
         </div>
       )}
+      <UnsentChats stored={list?.chats} />
       {list?.chats.length === 0 && !list.hasMore && <p>Your chats will appear here.</p>}
       {list?.chats.map(({ id, title }) => (
-        <ChatLink key={id} id={id} title={title ?? "Untitled"} />
+        <StoredChatLink key={id} id={id} title={title ?? "Untitled"} />
       ))}
       {list?.hasMore && <button onClick={() => setCount(count + PAGE_CHATS)}>More chats</button>}
     </nav>

@@ -56,5 +56,8 @@ function Progress({ chat, part }: Props) {
       </details>
     )
   }
+  if (part.state === "approval-responded" && chat.status !== "streaming") {
+    return <span>{part.approval.approved ? "Approved" : "Denied"}, not sent yet</span>
+  }
   return <span>{part.approval?.approved === false ? "Denied" : "Running"}</span>
 }

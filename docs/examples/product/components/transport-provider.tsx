@@ -2,12 +2,26 @@
 import { createContext, use, useEffect, useMemo, useState, type ReactNode } from "react"
 import { StarciteChatTransport } from "starcite/ai"
 import { useClient } from "./client-provider.tsx"
+import { hasUnstoredDrafts } from "./drafts.ts"
 import { isReloadForced } from "./reload.ts"
 
-const Context = createContext<Map<string, StarciteChatTransport> | null>(null)
+export type StartedChat = { transport: StarciteChatTransport; title: string }
+type Transports = {
+  transports: Map<string, StarciteChatTransport>
+  hasAnyInput: () => boolean
+  /** The new chats of this page, whose first message may not have arrived. */
+  started: StartedChat[]
+  addStarted: (chat: StartedChat) => void
+}
+
+const Context = createContext<Transports | null>(null)
+
+export function useTransports() {
+  return use(Context)!
+}
 
 /** Whether the transport has a message that only this page knows. */
-function hasInput(transport: StarciteChatTransport) {
+export function hasInput(transport: StarciteChatTransport) {
   const details = Object.values(transport.getState().details)
   return details.some(detail => detail && ["queued", "sending", "unsent"].includes(detail.status))
 }
@@ -15,7 +29,7 @@ function hasInput(transport: StarciteChatTransport) {
 /** A transport outlives its chat's page, so its messages are still there when the user returns. */
 export function useTransport(id: string) {
   const starcite = useClient()
-  const transports = use(Context)!
+  const { transports } = useTransports()
   return useMemo(() => {
     const transport = transports.get(id) ?? new StarciteChatTransport(starcite, id, { queue: true })
     for (const other of transports.values()) {
@@ -28,12 +42,18 @@ export function useTransport(id: string) {
 
 export function TransportProvider({ children }: { children: ReactNode }) {
   const [transports] = useState(() => new Map<string, StarciteChatTransport>())
+  const [started, setStarted] = useState<StartedChat[]>([])
+  const hasAnyInput = () => transports.values().some(hasInput)
+  function addStarted(chat: StartedChat) {
+    const others = started.filter(({ transport }) => transport !== chat.transport)
+    setStarted([chat, ...others.filter(({ transport }) => hasInput(transport))])
+  }
   useEffect(() => {
     function askFirst(event: BeforeUnloadEvent) {
-      if (!isReloadForced && [...transports.values()].some(hasInput)) event.preventDefault()
+      if (!isReloadForced && (hasAnyInput() || hasUnstoredDrafts())) event.preventDefault()
     }
     addEventListener("beforeunload", askFirst)
     return () => removeEventListener("beforeunload", askFirst)
-  }, [transports])
-  return <Context value={transports}>{children}</Context>
+  })
+  return <Context value={{ transports, hasAnyInput, started, addStarted }}>{children}</Context>
 }

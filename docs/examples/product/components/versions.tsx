@@ -7,24 +7,26 @@ type Props = {
   transport: StarciteChatTransport
   messageId: string
   version: MessageDetails["version"]
+  onSwitch: () => void
 }
 
-export function Versions({ transport, messageId, version }: Props) {
+export function Versions({ transport, messageId, version, onSwitch }: Props) {
   const notify = useNotice()
   if (!version) return null
 
   async function switchBy(step: number) {
     const versions = await transport.listVersions(messageId)
     const next = versions[versions.findIndex(({ isCurrent }) => isCurrent) + step]
-    if (next) await transport.switchVersion(messageId, next.id)
+    if (next) await transport.switchVersion(messageId, next.id).then(onSwitch)
   }
   const move = (step: number) => switchBy(step).catch(error => notify(explain(error)))
+  // A button with `disabled` would lose the focus.
   return (
     <>
       <IconButton
         icon="left"
         label="Previous"
-        disabled={version.number === 1}
+        aria-disabled={version.number === 1}
         onClick={() => move(-1)}
       />
       <output>
@@ -33,7 +35,7 @@ export function Versions({ transport, messageId, version }: Props) {
       <IconButton
         icon="right"
         label="Next"
-        disabled={version.number === version.count}
+        aria-disabled={version.number === version.count}
         onClick={() => move(1)}
       />
     </>

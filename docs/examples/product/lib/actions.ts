@@ -24,12 +24,15 @@ export async function like(id: string, messageId: string, isLiked: boolean) {
   await updateMessage(await ownChat(id), z.string().parse(messageId), { metadata })
 }
 
-/** Returns a secret key for the chat as it is now. */
+/** Publishes the chat as it is now, under a secret key. */
 export async function share(id: string) {
   const chat = await ownChat(id)
-  const key = crypto.randomUUID()
-  const fork = await chat.fork({ id: `shared/${key}` })
-  await fork.close() // takes no more messages
+  const fork = await chat.fork({ id: `shared/${crypto.randomUUID()}` })
   await fork.archive() // leaves the sidebar
-  return key
+  await fork.close() // takes no more messages
+}
+
+export async function unshare(forkId: string) {
+  const fork = await ownChat(z.string().startsWith("shared/").parse(forkId))
+  await fork.delete()
 }

@@ -9,14 +9,15 @@ type Host = { waitUntil: (work: Promise<void>) => void; timeoutMs: number }
 
 export function answer(request: Request, user: string, { waitUntil, timeoutMs }: Host) {
   return respond(
-    asUser(user),
+    // An answer waits for the end of a short outage.
+    asUser(user, { isPatient: true }),
     request,
     async ({ messages, abortSignal, addUsage, session }) => {
       await ensureTitle(session, messages)
       const { stream } = streamText({
         model,
         messages: await convertToModelMessages(messages),
-        abortSignal: withTimeout(abortSignal, timeoutMs),
+        abortSignal: AbortSignal.any([abortSignal, AbortSignal.timeout(timeoutMs)]),
         tools,
         toolApproval: { book: "user-approval" },
         stopWhen: isStepCount(5),
@@ -26,11 +27,4 @@ export function answer(request: Request, user: string, { waitUntil, timeoutMs }:
     },
     { waitUntil },
   )
-}
-
-function withTimeout(signal: AbortSignal, ms: number) {
-  const timeout = AbortSignal.timeout(ms)
-  // Without a listener, Node 20 can garbage-collect the timeout before it fires.
-  timeout.addEventListener("abort", () => {})
-  return AbortSignal.any([signal, timeout])
 }

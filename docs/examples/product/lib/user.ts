@@ -3,7 +3,13 @@ import { cookies } from "next/headers"
 import { redirect } from "next/navigation"
 import { z } from "zod"
 
-const Name = z.string().regex(/^\w{1,40}$/)
+export const NAME_PATTERN = String.raw`[\p{L}\p{N}_][\p{L}\p{M}\p{N}_ .'’\-]{0,39}`
+// Keyboards encode "é" in two ways, which must name one user.
+const Name = z
+  .string()
+  .regex(new RegExp(`^${NAME_PATTERN}$`, "v"))
+  .trim()
+  .normalize()
 
 export async function currentUser() {
   return Name.safeParse((await cookies()).get("user")?.value).data

@@ -1,7 +1,7 @@
 import { redirect } from "next/navigation"
 import { Icon } from "@/components/icon.tsx"
 import { TabSync } from "@/components/tab-sync.tsx"
-import { currentUser, signIn } from "@/lib/user.ts"
+import { currentUser, NAME_PATTERN, signIn } from "@/lib/user.ts"
 
 export default async function SignInPage() {
   if (await currentUser()) redirect("/")
@@ -19,8 +19,8 @@ export default async function SignInPage() {
           Name
           <input
             name="user"
-            pattern="\w{1,40}"
-            title="Letters from A to Z, and digits"
+            pattern={NAME_PATTERN}
+            title="Up to 40 letters, digits and spaces"
             autoFocus
             required
           />

@@ -19,6 +19,12 @@ const TITLES = texts("nav a")
 const PARTS = texts("article:not([data-status=queued]) :is(.text, .tool)")
 const QUEUED = texts("[data-status=queued] .text")
 const FOCUSED = "document.activeElement.ariaLabel ?? document.activeElement.textContent"
+const DRAFT = `document.querySelector("[name=text]").value`
+const EDITED = `document.querySelector("[name=edited]")`
+const FILES = texts(".files span")
+const ALERTS = texts("body > [role=alert], .page [role=alert], .outage:not(:empty)")
+const OUTAGE = "The chat cannot be reached. Reconnecting…"
+const IS_LEAVING_ALLOWED = `dispatchEvent(new Event("beforeunload", { cancelable: true }))`
 const IS_IDLE = `!document.querySelector("[aria-busy=true]")`
 /** The stand-in model takes a tenth of a second for each word. */
 const words = count => Array.from({ length: count }, (_, index) => `w${index}`).join(" ")
@@ -32,8 +38,13 @@ class Page {
 
   async open(path) {
     await this.tab.open(new URL(path, this.url).href)
+    await this.isLoaded()
+  }
+
+  /** Waits for the scripts of a new document. */
+  async isLoaded() {
     await this.tab.until(
-      `Object.keys(document.querySelector("main")).some(key => key.startsWith("__react"))`,
+      `!window.isPrevious && Object.keys(document.querySelector("main")).some(key => key.startsWith("__react"))`,
     )
     await this.tab.run("void (window.confirm = () => true)")
   }
@@ -50,17 +61,49 @@ class Page {
     await this.click(name)
   }
 
+  type(field, text) {
+    // React ignores a change through the element's own setter.
+    const type = `node => (
+      Reflect.set(Object.getPrototypeOf(node), "value", ${JSON.stringify(text)}, node),
+      node.dispatchEvent(new Event("input", { bubbles: true }))
+    )`
+    return this.tab.until(`(${type})(document.querySelector("[name=${field}]"))`)
+  }
+
   async submit(field, text, button) {
-    await this.tab.until(
-      `document.querySelector("[name=${field}]").value = ${JSON.stringify(text)}`,
-      text,
-    )
+    await this.type(field, text)
     await this.click(button)
   }
 
+  attach(name, bytes) {
+    return this.tab.run(`void (picker => {
+      const transfer = new DataTransfer()
+      transfer.items.add(new File(["a".repeat(${bytes})], "${name}", { type: "text/plain" }))
+      picker.files = transfer.files
+      picker.dispatchEvent(new Event("change", { bubbles: true }))
+    })(document.querySelector("[type=file]"))`)
+  }
+
   async signIn(user) {
+    await this.tab.run("window.isPrevious = true")
     await this.submit("user", user, "Sign in")
-    await this.tab.until(texts(".account span"), [user])
+    await this.isLoaded()
+    await this.tab.until(texts(".account span"), [user.normalize()])
+  }
+
+  async signOut() {
+    await this.tab.run("window.isPrevious = true")
+    await this.click("Sign out")
+    await this.isLoaded()
+    await this.tab.until("location.pathname", "/sign-in")
+  }
+
+  /** Returns the new link, and leaves the dialog open. */
+  async share() {
+    await this.press("Share")
+    await this.click("Create a link")
+    await this.tab.until(`${all("dialog[open] input")}.length`, 1)
+    return this.tab.run(`document.querySelector("dialog input").value`)
   }
 
   async newChat() {
@@ -78,6 +121,11 @@ class Page {
     await this.submit("edited", title, "Save")
   }
 
+  deleteChat() {
+    const button = `document.querySelector("[aria-current=page] ~ [aria-label=Delete]")`
+    return this.tab.until(`(${button}.click(), true)`)
+  }
+
   /** Ignores the numbers of the answers. */
   endsWith(...parts) {
     const shown = `${PARTS}.slice(-${parts.length}).map(text => text.replace(/^Answer \\d+ to: /, "Re: "))`
@@ -86,6 +134,12 @@ class Page {
 
   isAnswering() {
     return this.tab.until(`/^Answer .* w1/.test(${PARTS}.at(-1))`)
+  }
+
+  isPainted() {
+    return this.tab.run(
+      "new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))",
+    )
   }
 
   chatId() {
@@ -101,10 +155,14 @@ class Page {
     )`)
   }
 
-  /** Fails the requests whose URL matches, until the page calls `repair`. */
+  /** Fails the requests whose URL matches, after any `delay`, until the page calls `repair`. */
   refuse(pattern) {
     return this.tab.run(`void (real => {
-      window.fetch = async (url, options) => (${pattern}.test(url) ? new Response("", { status: 400 }) : real(url, options))
+      window.fetch = async (url, options) => {
+        if (!${pattern}.test(url)) return real(url, options)
+        await window.delay?.promise
+        return new Response("", { status: 400 })
+      }
       window.repair = () => void (window.fetch = real)
     })(fetch)`)
   }
@@ -125,17 +183,14 @@ async function serve(context, url, [program, ...args], env) {
   return server
 }
 
-async function startStarcite(context) {
-  const port = await freePort()
-  await serve(context, `http://127.0.0.1:${port}/health/ready`, ["sh", "starcite.sh", port], {
+function startStarcite(context, port) {
+  return serve(context, `http://127.0.0.1:${port}/health/ready`, ["sh", "starcite.sh", port], {
     PATH: `${dirname(process.env.STARCITE)}:${process.env.PATH}`,
     STARCITE_AUDIT: "off",
     STARCITE_CORES: 1,
     STARCITE_LOG_LEVEL: "error",
     STARCITE_NUM_GROUPS: 8,
   })
-  const settings = parseEnv(readFileSync(".env.local", "utf8"))
-  return new Starcite(settings.STARCITE_URL, { token: settings.STARCITE_TOKEN })
 }
 
 test("the application builds, and its types are right", async () => {
@@ -147,7 +202,10 @@ test("the application builds, and its types are right", async () => {
 })
 
 test("the production build works", async context => {
-  const backend = await startStarcite(context)
+  const starcitePort = await freePort()
+  const starcite = await startStarcite(context, starcitePort)
+  const settings = parseEnv(readFileSync(".env.local", "utf8"))
+  const backend = new Starcite(settings.STARCITE_URL, { token: settings.STARCITE_TOKEN })
   const port = await freePort()
   const url = `http://127.0.0.1:${port}`
   const app = await serve(context, url, [
@@ -211,13 +269,16 @@ test("the production build works", async context => {
     })(fetch)`)
     await page.rename("Trip")
     await tab.until(TITLES, ["Trip"])
-    await tab.until("document.title", "Trip")
     await page.press("Regenerate")
     await tab.until(PARTS, ["My secret", "Answer 2 to: My secret"])
     await tab.until(texts("output"), ["2 / 2"])
     await page.press("Previous")
     await tab.until(PARTS, ["My secret", "Answer 1 to: My secret"])
+    await tab.until(texts("output"), ["1 / 2"])
+    await page.isPainted()
+    assert.equal(await tab.run(FOCUSED), "Previous")
     await page.press("Edit")
+    await tab.until(`[document.activeElement.name, ${EDITED}.selectionStart]`, ["edited", 9])
     await page.submit("edited", "Hello", "Save")
     await tab.until(PARTS, ["Hello", "Answer 3 to: Hello"])
     await tab.until(FOCUSED, "Message")
@@ -227,9 +288,13 @@ test("the production build works", async context => {
     await tab.until("window.copied", "Answer 3 to: Hello")
     await page.press("Like")
     await tab.until(`${all("[aria-pressed=true]")}.length`, 1)
-    await page.press("Share")
-    await tab.until(`document.querySelector("dialog").open`)
-    link = await tab.run(`document.querySelector("dialog input").value`)
+    const withdrawn = await page.share()
+    assert.equal((await request("", withdrawn)).status, 200)
+    await page.click("Withdraw")
+    await tab.until(texts("header > button"), ["Share"])
+    assert.equal((await request("", withdrawn)).status, 404)
+    await page.press("Done")
+    link = await page.share()
     await page.press("Done")
     actions = await tab.run("actions")
   })
@@ -239,19 +304,28 @@ test("the production build works", async context => {
       await html("ann", `/chat/${id}`),
       /<p class="text">Hello<\/p>.*<p>Answer 3 to: Hello<\/p>/s,
     )
-    assert.match(await html("ann", `/chat/${id}`), /<title>Trip<\/title>/)
     const foreign = await request("bob", `/chat/${id}`)
     assert.equal(foreign.status, 404)
     assert.doesNotMatch(await foreign.text(), /Hello/)
     assert.equal((await request("", `/chat/${id}`)).url, `${url}/sign-in`)
   })
 
-  await step("tools, with a reload before the approval", async () => {
+  await step("tools, with a reload and a failed request before the approval", async () => {
     await page.ask("book")
     await tab.until(`${texts("button")}.includes("Approve")`)
     await page.open(`/chat/${id}`)
     await tab.until(TITLES, ["Trip"])
+    await page.press("Shared")
+    await tab.until(`${all("dialog[open] input")}.map(node => node.value)`, [link])
+    await page.press("Done")
+    const forks = await Array.fromAsync(backend.list({ forkedFrom: id, archived: "all" }))
+    assert.equal(forks.length, 1)
+    await page.refuse(/api\/chat/)
     await page.press("Approve")
+    await tab.until(ALERTS, ["Something went wrong. Please try again."])
+    await page.endsWith("book Approved, not sent yet")
+    await tab.run("repair()")
+    await page.press("Continue")
     await page.endsWith("book ResultBooked a hotel in Oslo.", "The tool call is complete.")
     await tab.until(FOCUSED, "Message")
     assert.equal(await tab.run(`document.querySelector(".tool pre").checkVisibility()`), false)
@@ -281,35 +355,51 @@ test("the production build works", async context => {
     await tab.until(isVisible)
   })
 
-  await step("an attachment, in a second chat", async () => {
+  await step("a draft with attachments survives a change of chats and a reload", async () => {
     await page.newChat()
-    const attach = bytes =>
-      tab.run(`void (picker => {
-      const transfer = new DataTransfer()
-      transfer.items.add(new File(["a".repeat(${bytes})], "a.txt", { type: "text/plain" }))
-      picker.files = transfer.files
-      picker.dispatchEvent(new Event("change", { bubbles: true }))
-    })(document.querySelector("[type=file]"))`)
-    await attach(3_000_001)
-    await tab.until(texts(".notice, .files"), ["Attach at most 3 MB."])
-    await page.press("Dismiss")
-    await attach(3)
-    await tab.until(texts(".notice, .files"), ["a.txt"])
-    await page.ask("Read")
+    await page.attach("a.txt", 3)
+    await tab.until(FILES, ["a.txt"])
+    await page.attach("large.txt", 2_000_000)
+    await tab.until(FILES, ["a.txt", "large.txt"])
+    await page.attach("larger.txt", 1_000_001)
+    await tab.until(ALERTS, ["Attach at most 3 MB."])
+    await page.type("text", "Read")
+    await page.click("Trip")
+    await tab.until(`[${PARTS}[0], ${DRAFT}, ${FILES}, ${ALERTS}]`, ["Hello", "", [], []])
+    await page.open("/")
+    await tab.until(`[${DRAFT}, ${FILES}]`, ["Read", ["a.txt", "large.txt"]])
+    await page.click("Remove large.txt")
+    await page.click("Send")
     await page.endsWith("Re: [file] Read")
     await tab.until(TITLES, ["Read", "Trip"])
     await page.open(`/chat/${await page.chatId()}`)
     await tab.until("document.querySelector('[download]').href", "data:text/plain;base64,YWFh")
+    await tab.until(TITLES, ["Read", "Trip"])
+    assert.deepEqual(await tab.run(`[${DRAFT}, ${FILES}]`), ["", []])
+    assert.match(await html("", await page.share()), /Attachments are not shared/)
+    await page.press("Done")
   })
 
   await step("a failed request to the route, and a failed list", async () => {
     await page.refuse(/api\/chat/)
+    await page.ask("Discarded")
+    await tab.until(ALERTS, ["Something went wrong. Please try again."])
+    await page.press("Discard")
+    await tab.until(`[${ALERTS}, ${IS_LEAVING_ALLOWED}]`, [[], true])
+    await tab.run("void (window.delay = Promise.withResolvers())")
     await page.ask("Again")
-    await tab.until(texts("small"), ["Not sent"])
-    await tab.until(texts("main [role=alert]"), ["Something went wrong. Please try again."])
-    await tab.run("repair()")
+    await tab.until(IS_IDLE, false)
+    await page.submit("text", "Behind", "Send")
+    await tab.until(QUEUED, ["Behind"])
+    await tab.run("(repair(), delay.resolve())")
+    await tab.until(`[${texts("article small")}, ${DRAFT}]`, [["Not sent"], "Behind"])
+    await page.press("Send")
+    await tab.until(texts(".notice"), ["First retry or discard the message that was not sent."])
     await page.press("Retry")
-    await page.endsWith("Read", "Re: [file] Read", "Again", "Re: Again")
+    await page.endsWith("Again", "Re: Again")
+    await tab.until(ALERTS, [])
+    await page.press("Send")
+    await page.endsWith("Re: [file] Read", "Again", "Re: Again", "Behind", "Re: Behind")
     await tab.until(TITLES, ["Read", "Trip"])
     await page.refuse(/order=recent/)
     await page.rename("Oslo")
@@ -338,18 +428,21 @@ test("the production build works", async context => {
     await tab.until(QUEUED, ["Next", "Never"])
     await page.click("Remove from the queue")
     await tab.until(QUEUED, ["Next"])
-    assert.deepEqual(await runEnds(chat), ["done", "done"])
+    assert.deepEqual(await runEnds(chat), ["done", "done", "done"])
 
     await page.newChat()
-    const isLeavingAllowed = `dispatchEvent(new Event("beforeunload", { cancelable: true }))`
-    assert.equal(await tab.run(isLeavingAllowed), false)
+    assert.equal(await tab.run(IS_LEAVING_ALLOWED), false)
     await page.click("Read")
     await tab.until(QUEUED, ["Next"])
+    await tab.run("void (window.confirm = question => void (window.asked = question))")
+    await page.click("Sign out")
+    assert.match(await tab.run("asked"), /discard what you have not sent/)
+    await tab.run("void (window.confirm = () => true)")
     await page.click("Stop")
     await page.endsWith("Next", "Re: Next")
-    await eventually(() => runEnds(chat), ["done", "done", "stopped", "done"])
+    await eventually(() => runEnds(chat), ["done", "done", "done", "stopped", "done"])
     await tab.until(FOCUSED, "Message")
-    assert.equal(await tab.run(isLeavingAllowed), true)
+    assert.equal(await tab.run(IS_LEAVING_ALLOWED), true)
   })
 
   await step("Stop works beside hidden tabs, which catch up when they are shown", async () => {
@@ -375,7 +468,7 @@ test("the production build works", async context => {
     await page.ask(words(2000))
     await page.isAnswering()
     await page.click("Stop")
-    await eventually(async () => (await runEnds(chat)).slice(4), ["stopped"])
+    await eventually(async () => (await runEnds(chat)).slice(5), ["stopped"])
     await page.ask("Last")
     await backend.session(chat).update({ title: "Renamed" })
     await page.endsWith("Re: Last")
@@ -398,10 +491,12 @@ test("the production build works", async context => {
   })
 
   await step("routes and actions serve only the owner", async () => {
-    assert.equal(actions.length, 3)
-    for (const action of actions) {
+    assert.equal(actions.length, 5)
+    const withdrawal = { ...actions[3], body: JSON.stringify([new URL(link).pathname.slice(1)]) }
+    for (const action of [...actions, withdrawal]) {
       assert.equal((await request("bob", `/chat/${id}`, action)).status, 500, action.body)
     }
+    assert.equal((await request("", link)).status, 200)
     assert.equal((await backend.session(id).get()).title, "Oslo")
     assert.equal((await request("ann", `/chat/${id}`, actions[0])).status, 200)
     await tab.until(TITLES, ["Read", "Trip"])
@@ -418,42 +513,94 @@ test("the production build works", async context => {
     const other = new Page(await openTab(), url)
     await other.open(`/chat/${id}`)
     await other.tab.until(TITLES, ["Read", "Trip"])
-    await page.click("Trip")
-    await tab.until(`${PARTS}[0]`, "Hello")
+    await other.type("text", "Hello, as a draft")
+    await page.open(`/chat/${id}`)
+    await page.type("text", "Hello, as a draft")
     await page.newChat()
-    await tab.run("void (window.isSameDocument = true)")
-    await tab.run(`void (window.announced = [], window.channel = new BroadcastChannel("user"))`)
-    await tab.run("void (channel.onmessage = ({ data }) => announced.push(data))")
-    await page.click("Sign out")
-    await other.tab.until("location.pathname", "/sign-in")
-    await tab.until("location.pathname", "/sign-in")
-    // Each tab's layout and page announce the sign-out. A late one would reload Bob's tab.
-    await tab.until(`announced.filter(user => user === "").length >= 4`)
-    await tab.run(`void new MutationObserver(() => {
-      window.hasLeaked ||= /Trip|Hello/.test(document.body.innerText)
-    }).observe(document.body, { subtree: true, childList: true })`)
+    await page.type("text", "Hello, as a draft")
+    await other.tab.run("window.isPrevious = true")
+    await page.signOut()
+    await other.isLoaded()
+    // Scripts count too, because they hold what the server has rendered.
+    const remains = `[
+      document.documentElement.outerHTML,
+      JSON.stringify([sessionStorage, localStorage]),
+      ...${all("textarea")}.map(node => node.value),
+    ].join().match(/Trip|Hello|"ann\\b/g)`
+    for (const each of [tab, other.tab]) await each.until(remains, null)
+    // A tab that was elsewhere misses the sign-out.
+    await other.tab.run(
+      `void Object.assign(sessionStorage, { user: "ann", "draft:new/text": '"Hello"' })`,
+    )
+    await other.tab.open("about:blank")
 
-    await page.signIn("bob")
+    // The accent is a character of its own.
+    await page.signIn("Jose\u0301 M.")
     await backend.session(id).update({ title: "Trip again" })
-    await page.ask("Mine")
-    await page.endsWith("Mine", "Re: Mine")
-    await tab.until(TITLES, ["Mine"])
-    await other.tab.until(TITLES, ["Mine"])
+    await page.attach("mine.txt", 3)
+    await tab.until(FILES, ["mine.txt"])
+    await page.click("Send")
+    await page.endsWith("Re: [file]")
+    await tab.until(TITLES, ["mine.txt"])
+    await other.open("/")
+    await other.tab.until(TITLES, ["mine.txt"])
+    for (const each of [tab, other.tab]) assert.equal(await each.run(remains), null)
     await other.tab.open("about:blank")
 
     // The browser's history still has Ann's chat.
     const steps = `navigation.entries().findLastIndex(({ url }) => url.endsWith("${id}")) - navigation.currentEntry.index`
     await tab.run(`history.go(${steps})`)
     await tab.until(texts("h1"), ["There is no such chat"])
-    assert.deepEqual(await tab.run("[isSameDocument, hasLeaked]"), [true, false])
-    await page.click("Sign out")
+    await tab.until(TITLES, ["mine.txt"])
+    assert.equal(await tab.run(remains), null)
+    await page.signOut()
     await page.signIn("ann")
+  })
+
+  await step("an outage shows, loses nothing, and leaves no error behind", async () => {
+    await tab.until(TITLES, ["Read", "Trip again"])
+    starcite.kill("SIGKILL")
+    await once(starcite, "exit")
+    await tab.until(ALERTS, [OUTAGE])
+    await page.ask("First")
+    await tab.until(texts(".chat-link:has(small)"), ["FirstNot sent yet"])
+    await page.type("text", "A draft")
+    await page.click("Trip again")
+    await tab.until(`location.pathname`, `/chat/${id}`)
+    await tab.until(`[${DRAFT}, ${PARTS}]`, ["", []])
+    await page.rename("Typed once")
+    await tab.until(ALERTS, [OUTAGE, "The chat could not be renamed."])
+
+    await startStarcite(context, starcitePort)
+    await tab.until(`[${PARTS}[0], ${ALERTS}]`, ["Hello", []])
+    assert.equal(await tab.run(`${EDITED}.value`), "Typed once")
+    await page.click("Cancel")
+    await page.click("First")
+    await tab.until(`[${PARTS}[0], ${DRAFT}]`, ["First", "A draft"])
+    // On a slow machine, the route has given up before the end of the outage.
+    await tab.until(
+      `(${all("button")}.find(node => node.textContent === "Retry")?.click(), ${PARTS}.length)`,
+      2,
+    )
+    await page.endsWith("First", "Re: First")
+    await tab.until(IS_IDLE)
+    await page.deleteChat()
+    await tab.until(`[${TITLES}, Object.keys(sessionStorage)]`, [["Read", "Trip again"], ["user"]])
+  })
+
+  await step("a phone's buttons fit a finger", async () => {
+    const frame = `Object.assign(document.createElement("iframe"), { src: "/chat/${id}", width: 390 })`
+    await tab.run(`void document.body.append(${frame})`)
+    const sizes = `[...frames[0].document.querySelectorAll("main button.icon")]
+      .flatMap(node => [node.offsetWidth, node.offsetHeight]).filter(size => size > 0)`
+    await tab.until(`Math.min(...${sizes})`, 44)
+    await tab.run(`document.querySelector("iframe").remove()`)
   })
 
   await step("a deletion also ends the link", async () => {
     await page.click("Trip again")
     await tab.until(`${PARTS}[0]`, "Hello")
-    await tab.run(`document.querySelector("[aria-current=page] ~ [aria-label=Delete]").click()`)
+    await page.deleteChat()
     await tab.until(TITLES, ["Read"])
     await tab.until("location.pathname", "/")
     await eventually(async () => (await request("", link)).status, 404)
@@ -480,7 +627,7 @@ test("the production build works", async context => {
     const top = `Math.round(${all(".text")}.find(node => node.textContent === "m60").getBoundingClientRect().top)`
     await tab.until(`(${all(".column > button")}[0].scrollIntoView(), ${PARTS}.length)`, 50)
     // The browser chooses its scroll anchor when it renders.
-    await tab.run("new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))")
+    await page.isPainted()
     const before = await tab.run(top)
     await page.click("Older messages")
     await tab.until(`${PARTS}.length`, 100)

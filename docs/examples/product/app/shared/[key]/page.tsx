@@ -1,3 +1,4 @@
+import { isFileUIPart } from "ai"
 import type { Metadata } from "next"
 import { notFound } from "next/navigation"
 import { loadMessages } from "starcite/ai"
@@ -19,9 +20,12 @@ export default async function SharedPage({ params }: PageProps<"/shared/[key]">)
     <main className="shared">
       <div className="column">
         <h1>Shared chat</h1>
-        {messages.filter(textOf).map(message => (
+        {messages.map(message => (
           <article key={message.id} className={message.role}>
-            <Text role={message.role} text={textOf(message)} />
+            {message.parts.some(isFileUIPart) && (
+              <p className="hint">Attachments are not shared.</p>
+            )}
+            {textOf(message) && <Text role={message.role} text={textOf(message)} />}
           </article>
         ))}
       </div>
