@@ -16,9 +16,9 @@ const asking = (id, text) => ({ id, messages: [question(text)] })
 const generate = () => ReadableStream.from(words("Fine"))
 
 /** The status and the error of a request, once its answer has ended. */
-async function post(client, options, body) {
+async function post(client, options, body, output = generate) {
   const init = { method: "POST", body: JSON.stringify(body) }
-  const response = await route(client, generate, options)("", init)
+  const response = await route(client, output, options)("", init)
   return (await response.json()).error ?? response.status
 }
 
@@ -115,6 +115,24 @@ for (const [name, exists] of [
     assert.deepEqual(textsOf(await loadMessages(backend.session(id))), ["Ann's", "Fine"])
   })
 }
+
+test("in a team's chat, a backend takes outputs and cuts only from the user who asked", async () => {
+  const { id } = await backend.create()
+  const as = owner => ({ owner, anyOwner: true })
+  const call = { type: "tool-input-available", toolCallId: "x", toolName: "locate", input: {} }
+  await post(backend, as(ANN), asking(id, "q"), () => ReadableStream.from([call]))
+  const session = backend.session(id)
+  const { messages, askedBy } = await loadMessages(session)
+  const version = (await session.events({ last: 1, types: ["ai.message"] })).events[0].seq
+  Object.assign(messages[1].parts[0], { state: "output-available", output: "Oslo" })
+  const output = { id, messages, version }
+  const cut = { id, messages: [{ ...question("r"), id: "q" }], storedId: "q", isCut: true }
+
+  assert.equal(askedBy, "user:ann")
+  assert.equal(await post(backend, as(BOB), output), "forbidden_tool_output")
+  assert.equal(await post(backend, as(BOB), cut), "forbidden_cut")
+  for (const body of [output, cut]) assert.equal(await post(backend, as(ANN), body), 202)
+})
 
 test("a user's token needs no option, and accepts its own user as `owner`", async () => {
   const owner = { type: "user", id: "José" }

@@ -121,7 +121,9 @@ export class Transcript {
     // The question may have been removed.
     const isQuestion =
       previous?.position === answer.position - 1 && previous.message.role === "user"
-    const actor = isQuestion ? previous.actor : answer.details.author
+    // A backend names the user for whom it writes.
+    const isDirect = isQuestion && !previous.actor?.startsWith("service:")
+    const actor = isDirect ? previous.actor : answer.details.author
     return String(actor).startsWith("user:") ? actor : undefined
   }
 

@@ -61,7 +61,7 @@ export async function startAnswer(session, body, options) {
     return load(session, options)
   })
   /** @type {UIMessage} */ const answer = { id: generateId(), role: "assistant", parts: [] }
-  const turn = { body, answer, last, author: access.author }
+  const turn = { body, answer, last }
   const name = question && !wasStored(body) ? question.id : (body.requestId ?? answer.id)
   const firstKey = `ai ${name}`.slice(0, KEY_LENGTH_MAX)
   for (let [round, key] = [1, firstKey]; ; round++) {
@@ -74,7 +74,9 @@ export async function startAnswer(session, body, options) {
     const run = await session.begin({ ...about, key })
     try {
       if (await isOwnRun(session, run, answer)) {
-        const started = await endOnError(run, () => startTurn({ session, run, transcript }, turn))
+        const started = await endOnError(run, () =>
+          startTurn({ session, run, transcript, author: access.author }, turn),
+        )
         if (started) return started
         await run.end(SUPERSEDED)
         return transcript.newestSeq
@@ -101,7 +103,7 @@ export async function startAnswer(session, body, options) {
  * @returns {Promise<Started | number>} the seq of the newest message if the page is out of date
  */
 export async function continueAnswer(session, { messages, version }, options) {
-  const { ttlSeconds } = options
+  const { ttlSeconds, access } = options
   if (!Number.isInteger(version)) {
     throw invalid("`version` must be the seq of the newest message; use StarciteChatTransport")
   }
@@ -118,7 +120,7 @@ export async function continueAnswer(session, { messages, version }, options) {
     const started = await endOnError(run, async () => {
       await transcript.catchUp()
       if (transcript.newestSeq !== version) return
-      return storeContinuation({ session, run, transcript }, messages.at(-1))
+      return storeContinuation({ session, run, transcript, author: access.author }, messages.at(-1))
     })
     if (started) return started
     await run.end(SUPERSEDED)
@@ -281,6 +283,7 @@ export function checkShown(removed, body) {
  * @property {Session} session
  * @property {Run} run
  * @property {Transcript} transcript
+ * @property {string} [author] the user for whom a backend writes
  * @property {number} [expectedSeq] the `last_seq` that the session must have for the append
  */
 /**
@@ -288,7 +291,6 @@ export function checkShown(removed, body) {
  * @property {Body} body
  * @property {UIMessage} answer without parts
  * @property {number} last
- * @property {string} [author] of the new messages, unless that is their events' actor
  */
 
 /**
@@ -342,8 +344,8 @@ async function addQuestion(chat, turn) {
 }
 
 /** @param {LockedChat} chat @param {NewTurn} turn */
-async function planTurn(chat, { body, answer, last, author }) {
-  const { transcript } = chat
+async function planTurn(chat, { body, answer, last }) {
+  const { transcript, author } = chat
   const replaced = await findReplaced(transcript, body, last)
   const { entries } = transcript
   const [question, newest] = [questionOf(body), entries.at(-1)]
@@ -414,12 +416,12 @@ async function storeContinuation(chat, copy) {
  * The newest answer with the page's decisions, and with its tool outputs unless they are refused.
  * @param {LockedChat} chat @param {Entry} newest @param {UIMessage | undefined} copy
  */
-async function takeResponses({ session, run, transcript: { askedBy } }, newest, copy) {
+async function takeResponses({ session, run, author, transcript: { askedBy } }, newest, copy) {
   const decided = withDecisions(newest.message, copy)
   const message = withToolResponses(decided, copy)
   if (message === decided || !askedBy) return { message, isRefused: false }
-  // Only the server knows whose token the route has. A service acts for every user.
-  const { actor } = await readStart(session, run)
+  // Only the server knows whose token the route has. A service that names no user acts for all.
+  const actor = author ?? (await readStart(session, run)).actor
   const isRefused = actor !== askedBy && !actor?.startsWith("service:")
   return { message: isRefused ? decided : message, isRefused }
 }
