@@ -14,7 +14,8 @@ export declare class StarciteError extends Error {
      * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
      * function failed or gave no token, `no_streaming` if `fetch` cannot read a stream, `invalid_url`
      * if `fetch` cannot use the client's URL, `invalid_certificate` if it cannot verify the server,
-     * `client_closed` after `close`.
+     * `client_closed` after `close`, `wrong_owner` if a session belongs to another than its `owner`,
+     * `model_failed` if a piped stream reports a failure.
      */
     code: string;
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
@@ -67,6 +68,10 @@ export type Asked = {
      * gets the life that a response names
      */
     onLife?: (createdAt?: string) => void;
+    /**
+     * gets the status of each response
+     */
+    onStatus?: (status: number) => void;
 };
 export type Tries = {
     count: number;
@@ -99,6 +104,29 @@ export type FeedChange<Payload = JsonObject> = {
 } | {
     kind: "deleted";
 });
+export type Keyed = {
+    key: string;
+    /**
+     * their members, without the key
+     */
+    events: string[];
+    isBatch: boolean;
+    run: number | undefined;
+    hasToken: boolean;
+    /**
+     * the session's
+     */
+    path: string;
+    read: (query: Query) => Promise<Page<any>>;
+    /**
+     * the last seq that the session has inherited
+     */
+    forkedAt: () => Promise<number>;
+    /**
+     *   `marks` identify the first event
+     */
+    post: (events: string[], marks: Record<string, unknown>) => Promise<any>;
+};
 /** The parts of one request. The server acknowledges a stream only at its end, so they are kept for a retry. */
 declare class Upload {
     #private;
@@ -161,6 +189,8 @@ declare class Writer {
 /** The sole right to write an answer into a session, until `end`. It is renewed in the background. */
 export declare class Run extends Writer {
     #private;
+    /** Whether no earlier request with its key had begun it. @internal */
+    _isNew: boolean;
     id: number;
     /** The seq of its `run.started` event. */
     seq: number;
@@ -171,7 +201,8 @@ export declare class Run extends Writer {
     /**
      * Appends the parts of a stream as they arrive: an object is a payload, a text becomes `{ text }`, and so do
      * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run. After a part that
-     * it could not store, it sends no later one, and throws.
+     * it could not store, it sends no later one, and throws. After a part whose `type` is `error` or
+     * `response.failed`, it throws `model_failed`.
      * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string | undefined }} [options]
      * @returns the concatenated text
      */
@@ -198,6 +229,7 @@ export type Draft = {
     content: any;
     seq: number;
     isPlaced: boolean;
+    unknownSeq?: number;
 };
 export type SessionRecord = import("./api.js").Session;
 export type Event<Payload = JsonObject> = Omit<import("./api.js").Event, "payload"> & {
@@ -300,7 +332,10 @@ export declare class Starcite {
     session(id: string): Session;
     /** Creates a session. An id in use fails with `session_exists`. @param {options.CreateOptions} [options] */
     create(options?: options.CreateOptions): Promise<Session>;
-    /** Creates a session unless it exists. @param {string} id @param {options.OpenOptions} [options] */
+    /**
+     * Creates a session unless it exists. With `owner` and a token, another owner's session fails with `wrong_owner`.
+     * @param {string} id @param {options.OpenOptions} [options]
+     */
     open(id: string, options?: options.OpenOptions): Promise<Session>;
     /**
      * Yields the sessions that the token reaches. A filter that cannot be used, such as `undefined`, is an error.

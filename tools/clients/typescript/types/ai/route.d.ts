@@ -1,7 +1,7 @@
 // Do not edit: `npm run types` generates this file from src/ai/route.js.
 import type { TextStreamPart, UIMessage, UIMessageChunk } from "ai";
 import type { Usage } from "./entries.js";
-import type { Members } from "../../src/core/options.js";
+import type { Members, Owner } from "../../src/core/options.js";
 import type { Session, Starcite } from "../starcite.js";
 export type Turn<Message extends UIMessage = UIMessage> = {
     /**
@@ -27,6 +27,18 @@ export type Output = {
 } | ReadableStream<UIMessageChunk>;
 export type RespondOptions = {
     /**
+     * the signed-in user, for a client with a backend's token. The request reaches only this owner's chats, and a new chat gets this owner.
+     */
+    owner?: Owner;
+    /**
+     * further owners whose chats the request may reach, such as a team
+     */
+    acceptedOwners?: readonly Owner[] | undefined;
+    /**
+     * whether you have checked that the user may write to the chat, whoever owns it
+     */
+    anyOwner?: boolean | undefined;
+    /**
      * the most messages to read for the model; all if absent
      */
     last?: number | undefined;
@@ -39,13 +51,9 @@ export type RespondOptions = {
      */
     ttlSeconds?: number | undefined;
     /**
-     * keeps a serverless function running
+     * keeps the function running after the page has left
      */
     waitUntil?: ((answering: Promise<void>) => void) | undefined;
-    /**
-     * keeps the response open until the answer is stored, for a host that ends a function with its response
-     */
-    holdResponse?: boolean | undefined;
     /**
      * gets the errors of the answer; logs if absent
      */
@@ -73,11 +81,13 @@ export type Body = {
  */
 /**
  * @typedef {object} RespondOptions
+ * @property {Owner} [owner] the signed-in user, for a client with a backend's token. The request reaches only this owner's chats, and a new chat gets this owner.
+ * @property {readonly Owner[] | undefined} [acceptedOwners] further owners whose chats the request may reach, such as a team
+ * @property {boolean | undefined} [anyOwner] whether you have checked that the user may write to the chat, whoever owns it
  * @property {number | undefined} [last] the most messages to read for the model; all if absent
  * @property {Members | undefined} [metadata] the session's metadata, if the request creates it
  * @property {number | undefined} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
- * @property {((answering: Promise<void>) => void) | undefined} [waitUntil] keeps a serverless function running
- * @property {boolean | undefined} [holdResponse] keeps the response open until the answer is stored, for a host that ends a function with its response
+ * @property {((answering: Promise<void>) => void) | undefined} [waitUntil] keeps the function running after the page has left
  * @property {((error: unknown) => void) | undefined} [onError] gets the errors of the answer; logs if absent
  */
 /**
@@ -85,8 +95,8 @@ export type Body = {
  * @typedef {{ id: string, messages: UIMessage[], version?: number, seenSeq?: number } & Record<string, unknown>} Body
  */
 /**
- * Handles a request of `StarciteChatTransport`. Responds as soon as the page's message is stored,
- * and then writes the answer in the background. The page can reach every chat that `starcite` can.
+ * Handles a request of `StarciteChatTransport`. The response begins once the page's message is stored,
+ * and ends once the answer is. With a backend's token, it needs the option `owner` or `anyOwner`.
  *
  * @template {UIMessage} [Message=UIMessage]
  * @param {Starcite} starcite @param {Request} request

@@ -73,6 +73,8 @@ export declare class Transcript {
     }) | undefined;
     /** @param {Session} session */
     constructor(session: Session);
+    /** The `created_at` of the session that it has loaded. */
+    get createdAt(): string | undefined;
     get activeAnswer(): Answer | undefined;
     /** The seq that began the active run. It is unknown after a load, until `findRun`. */
     get activeRunSeq(): number | undefined;

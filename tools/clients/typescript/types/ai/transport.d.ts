@@ -29,10 +29,6 @@ export type TransportOptions = {
      * whether a new message waits until the answer is complete, instead of ending it
      */
     queue?: boolean | undefined;
-    /**
-     * whether a new message edits the first question that the page has cut from the end
-     */
-    editOnCut?: boolean | undefined;
 };
 export type ChatHelpers<Message extends UIMessage> = {
     sendMessage: (message?: any, options?: ChatRequestOptions) => Promise<void>;
@@ -49,6 +45,7 @@ export type SendOptions = ChatRequestOptions & {
     messageId?: string | undefined;
     messages: UIMessage[];
     abortSignal?: AbortSignal | undefined;
+    isCut?: boolean;
 };
 export type ChatState<Message extends UIMessage = UIMessage> = ChatSummary & {
     isLoaded: boolean;
@@ -63,7 +60,6 @@ export type ChatState<Message extends UIMessage = UIMessage> = ChatSummary & {
  * @property {typeof fetch | undefined} [fetch] sends the requests to the route
  * @property {number | undefined} [pageSize] the messages in a page of history; 50 if absent
  * @property {boolean | undefined} [queue] whether a new message waits until the answer is complete, instead of ending it
- * @property {boolean | undefined} [editOnCut] whether a new message edits the first question that the page has cut from the end
  */
 /**
  * What the transport needs from a `Chat`, or from the result of `useChat` in React or Vue.
@@ -76,7 +72,7 @@ export type ChatState<Message extends UIMessage = UIMessage> = ChatSummary & {
 /**
  * @typedef {ChatRequestOptions & {
  *   trigger: string, chatId: string, messageId?: string | undefined, messages: UIMessage[],
- *   abortSignal?: AbortSignal | undefined
+ *   abortSignal?: AbortSignal | undefined, isCut?: boolean
  * }} SendOptions
  */
 /**

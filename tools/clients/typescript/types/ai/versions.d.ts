@@ -68,8 +68,11 @@ export declare function listVersions<Message extends UIMessage = UIMessage>(sess
 export declare class VersionTree {
     #private;
     /** The versions that the chat shows. @type {Node[]} */ path: Node[];
-    /** @param {Session} session @param {AbortSignal} [signal] */
-    constructor(session: Session, signal?: AbortSignal);
+    /** @param {Session} session @param {{ createdAt?: string, signal?: AbortSignal }} options */
+    constructor(session: Session, options: {
+        createdAt?: string;
+        signal?: AbortSignal;
+    });
     /** Reads the new events, or all again after a redaction. @returns {Promise<number>} a seq that it covers */
     catchUp(): Promise<number>;
     /** @param {unknown} messageId */

@@ -1,5 +1,5 @@
 // Do not edit: `npm run types` generates this file from src/stores/claude-agent-sdk.js.
-import type { OwnerOption } from "./owner.js";
+import type { OwnerOptions } from "./owner.js";
 import type { Session, Starcite } from "../starcite.js";
 export type SessionKey = {
     projectKey: string;
@@ -16,13 +16,12 @@ export type Entry = {
  * `ttlSeconds` after its last entry.
  *
  * @param {Starcite} starcite
- * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, owner?: OwnerOption<SessionKey> | undefined }} [options]
+ * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined } & OwnerOptions<SessionKey>} [options]
  */
-export declare function createSessionStore(starcite: Starcite, { prefix, ttlSeconds, owner }?: {
+export declare function createSessionStore(starcite: Starcite, { prefix, ttlSeconds, ...owners }?: {
     prefix?: string | undefined;
     ttlSeconds?: number | undefined;
-    owner?: OwnerOption<SessionKey> | undefined;
-}): {
+} & OwnerOptions<SessionKey>): {
     /** The session that holds a transcript. Sends nothing. @param {SessionKey} key @returns {Session} */
     session: (key: SessionKey) => Session;
     /** @param {SessionKey} key @param {Entry[]} entries @returns {Promise<void>} */

@@ -1,7 +1,7 @@
 // Do not edit: `npm run types` generates this file from src/stores/langgraph.js.
 import type { RunnableConfig } from "@langchain/core/runnables";
 import type * as langgraph from "@langchain/langgraph-checkpoint";
-import type { OwnerOption } from "./owner.js";
+import type { OwnerOptions } from "./owner.js";
 import type { Starcite } from "../starcite.js";
 /**
  * A checkpointer for LangGraph.
@@ -10,7 +10,7 @@ import type { Starcite } from "../starcite.js";
  * @import * as langgraph from "@langchain/langgraph-checkpoint"
  * @import { Dumped, Serialized } from "./checkpoint-values.js"
  * @import { Event, Write } from "./checkpoints.js"
- * @import { OwnerOption } from "./owner.js"
+ * @import { OwnerOptions } from "./owner.js"
  * @import { Starcite } from "../starcite.js"
  */
 import { BaseCheckpointSaver } from "@langchain/langgraph-checkpoint";
@@ -30,16 +30,15 @@ export declare class StarciteSaver extends BaseCheckpointSaver {
     #private;
     /**
      * @param {Starcite} starcite
-     * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, serde?: langgraph.SerializerProtocol | undefined, compress?: boolean | undefined,
-     *   owner?: OwnerOption<string> | undefined }} [options] an `owner` function gets the `thread_id`
+     * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, serde?: langgraph.SerializerProtocol | undefined, compress?: boolean | undefined }
+     *   & OwnerOptions<string>} [options] an `owner` function gets the `thread_id`
      */
-    constructor(starcite: Starcite, { prefix, ttlSeconds, serde, compress, owner }?: {
+    constructor(starcite: Starcite, { prefix, ttlSeconds, serde, compress, ...owners }?: {
         prefix?: string | undefined;
         ttlSeconds?: number | undefined;
         serde?: langgraph.SerializerProtocol | undefined;
         compress?: boolean | undefined;
-        owner?: OwnerOption<string> | undefined;
-    });
+    } & OwnerOptions<string>);
     /** @param {RunnableConfig} config @returns {Promise<langgraph.CheckpointTuple | undefined>} */
     getTuple(config: RunnableConfig): Promise<langgraph.CheckpointTuple | undefined>;
     /**

@@ -1,5 +1,5 @@
 // Do not edit: `npm run types` generates this file from src/stores/mcp.js.
-import type { OwnerOption } from "./owner.js";
+import type { OwnerOptions } from "./owner.js";
 import type { Starcite } from "../starcite.js";
 /**
  * The store of one MCP session. Make one for each, with its transport: some versions of the protocol's packages name streams
@@ -9,12 +9,11 @@ import type { Starcite } from "../starcite.js";
  *
  * @param {Starcite} starcite
  * @param {string} sessionId what the transport's `sessionIdGenerator` returns
- * @param {{ ttlSeconds?: number | undefined, owner?: OwnerOption<string> | undefined }} [options] messages are kept for `ttlSeconds` after the last one
+ * @param {{ ttlSeconds?: number | undefined } & OwnerOptions<string>} [options] messages are kept for `ttlSeconds` after the last one
  */
-export declare function createEventStore(starcite: Starcite, sessionId: string, { ttlSeconds, owner }?: {
+export declare function createEventStore(starcite: Starcite, sessionId: string, { ttlSeconds, ...owners }?: {
     ttlSeconds?: number | undefined;
-    owner?: OwnerOption<string> | undefined;
-}): {
+} & OwnerOptions<string>): {
     /** @param {string} streamId @param {object} message */
     storeEvent(streamId: string, message: object): Promise<string>;
     /** @param {string} eventId */
