@@ -33,7 +33,7 @@ async def work(chat: AsyncSession) -> None:
     try:
         if (await chat.get())["metadata"].get("agent") != "travel" or (await look(chat)).is_waiting:
             return
-        async with chat.run(f"agent-{os.getpid()}", ttl_seconds=10) as run:
+        async with chat.run(f"agent-{os.getpid()}", ttl_seconds=10, resumable=True) as run:
             await write(chat, run)
     except Exception as error:
         if getattr(error, "code", None) != "run_active":

@@ -34,7 +34,7 @@ async def answer(chat: AsyncSession) -> None:
         cursor = page["next_cursor"]
     if is_answered:
         return
-    async with chat.run("agent") as run:
+    async with chat.run("agent", resumable=True) as run:
         # The model reads the history within the run, since a newer message may have arrived before its start.
         await run.pipe(model(chat))
 

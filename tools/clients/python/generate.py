@@ -55,6 +55,8 @@ SCHEMAS: dict[str, set[str]] = {
     "EventInput": {"type", "payload", "producer_id", "producer_seq", "idempotency_key", "expected_seq", "run", "close"},
     "RunInput": {"worker", "idempotency_key"},
 }
+#: The server takes `null` for an absent field. The client refuses it where that would widen access.
+NEVER_NONE = {"SessionInput": {"owner"}, "TokenRequest": {"session_ids"}}
 #: Parameters of a path that functions take as they are.
 PARAMETERS = {
     "SessionFilters": (
@@ -63,7 +65,7 @@ PARAMETERS = {
     ),
     "PageParameters": ("/v1/sessions/{id}/events", {"id", "types", "join_ignore", "created_at"}),
 }
-NAMES = {"string": "str", "integer": "int", "boolean": "bool", "null": "None", "mapping": "Mapping[str, Any]"}
+NAMES = {"string": "str", "integer": "int", "boolean": "bool", "null": "None"}
 
 
 def sync_client() -> str:
@@ -83,36 +85,34 @@ def types(server: str) -> str:
     schemas["EventPage"]["properties"]["created_at"] = {"type": "string"}
     schemas["EventPage"]["required"].append("created_at")
     text = '"""What the server takes and sends. `generate.py` makes this file of its `/openapi.json`."""\n\n'
-    text += "from collections.abc import Mapping\nfrom typing import Any, Literal, Optional, TypedDict\n\n"
+    text += "from collections.abc import Mapping\nfrom typing import Any, Literal, NotRequired, TypedDict\n\n"
     for name, without in SCHEMAS.items():
         required = set(schemas[name].get("required", [])) - without
         fields = {field: schema for field, schema in schemas[name]["properties"].items() if field not in without}
-        optional = fields.keys() - required
-        # Two classes, since Python 3.9 cannot mark single fields as optional.
-        if required and optional:
-            text += typed_dict(f"_{name}", "TypedDict", {field: fields[field] for field in fields if field in required})
-            text += typed_dict(
-                name, f"_{name}, total=False", {field: fields[field] for field in fields if field in optional}
-            )
-        else:
-            text += typed_dict(name, "TypedDict" if required else "TypedDict, total=False", fields)
-    text += typed_dict("_BatchEvent", "TypedDict", {"type": {"type": "string"}, "payload": {"type": "mapping"}})
-    text += "class BatchEvent(_BatchEvent, EventInput):\n    pass\n\n"
+        for field in fields.keys() & NEVER_NONE.get(name, set()):
+            fields[field] = {"$ref": type_of(fields[field]).removesuffix(" | None")}
+        text += typed_dict(name, fields, required)
+    text += "class BatchEvent(EventInput):\n    type: str\n    payload: Mapping[str, Any]\n\n"
     for name, (path, without) in PARAMETERS.items():
         parameters = description["paths"][path]["get"]["parameters"]
         fields = {one["name"]: one["schema"] for one in parameters if one["name"] not in without}
         if "owner" in fields:
             # A list takes the owner in the same form as `create`.
             fields["owner"] = {"$ref": "Owner"}
-        text += typed_dict(name, "TypedDict, total=False", fields)
+        text += typed_dict(name, fields, set())
     return tidy(text)
 
 
-def typed_dict(name: str, bases: str, fields: dict[str, Any]) -> str:
+def typed_dict(name: str, fields: dict[str, Any], required: set[str]) -> str:
+    kinds = {field: type_of(schema) for field, schema in fields.items()}
     if any(map(keyword.iskeyword, fields)):
-        members = ", ".join(f'"{field}": {type_of(fields[field])}' for field in fields)
+        members = ", ".join(f'"{field}": {kind}' for field, kind in kinds.items())
         return f'{name} = TypedDict("{name}", {{{members}}})\n\n'
-    return f"class {name}({bases}):\n" + "".join(f"    {field}: {type_of(fields[field])}\n" for field in fields) + "\n"
+    if required:
+        optional = {field: f"NotRequired[{kind}]" for field, kind in kinds.items() if field not in required}
+        kinds = {field: kind for field, kind in kinds.items() if field in required} | optional
+    bases = "TypedDict" if required else "TypedDict, total=False"
+    return f"class {name}({bases}):\n" + "".join(f"    {field}: {kind}\n" for field, kind in kinds.items()) + "\n"
 
 
 def type_of(schema: dict[str, Any]) -> str:
@@ -124,7 +124,7 @@ def type_of(schema: dict[str, Any]) -> str:
     names = schema.get("type") or [type_of(one) for one in schema["anyOf"]]
     if isinstance(names, list):
         (name,) = (name for name in names if name not in ("null", "None"))
-        return f"Optional[{type_of({**schema, 'type': name}) if 'type' in schema else name}]"
+        return f"{type_of({**schema, 'type': name}) if 'type' in schema else name} | None"
     if names == "array":
         return f"list[{type_of(schema['items'])}]"
     return NAMES.get(names, "dict[str, Any]")

@@ -150,9 +150,9 @@ def fields(name: str) -> Iterator[tuple[str, str, bool]]:
             yield from fields(ast.unparse(base))
         for member in node.body:
             if isinstance(member, ast.AnnAssign):
-                kind = re.sub(r"^Optional\[(.*)]$", r"\1 | None", ast.unparse(member.annotation))
+                kind, is_optional = re.subn(r"^NotRequired\[(.*)]$", r"\1", ast.unparse(member.annotation))
                 kind = re.sub(r"\w+", lambda word: f"types.{word[0]}" if word[0] in TYPES else word[0], kind)
-                yield ast.unparse(member.target), kind, not node.keywords
+                yield ast.unparse(member.target), kind, not (node.keywords or is_optional)
     elif node:
         yield from ((field, kind, True) for field, kind in re.findall(r"'(\w+)': (\w+)", ast.unparse(node)))
 

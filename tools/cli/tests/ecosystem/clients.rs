@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use services::{node_project, python_requirements};
+use services::{conda_package, node_project, python_requirements};
 
 use crate::harness::browser::Browser;
 use crate::harness::directory::Directory;
@@ -12,6 +12,13 @@ use crate::harness::sources::sources;
 /// The Python client's tests of the stores for agent frameworks.
 const FRAMEWORK_TESTS: [&str; 3] =
     ["tests/test_claude_agent_sdk.py", "tests/test_langgraph.py", "tests/test_pydantic_ai.py"];
+
+/// The newest Python, beside the machine's own, which is the oldest that the client supports.
+const NEWEST_PYTHON: &str = "3.15";
+
+/// The Python client's tests of cancellation, which differs between versions of Python.
+const CANCELLATION_TESTS: [&str; 2] =
+    ["tests/test_cancellation.py", "tests/test_random_cancellation.py"];
 
 /// A copy of a client's sources: what its tools write stays out of them.
 fn copied(client: &str) -> (Directory, PathBuf) {
@@ -94,8 +101,9 @@ fn the_client_for_python_passes_its_linter_and_type_checker() {
 #[test]
 #[ignore = "needs Python"]
 fn the_client_for_python_passes_its_tests() {
-    let ignored = FRAMEWORK_TESTS.map(|file| format!("--ignore={file}"));
-    let ignored = ignored.each_ref().map(String::as_str);
+    let others = FRAMEWORK_TESTS.iter().chain(&CANCELLATION_TESTS);
+    let ignored: Vec<String> = others.map(|file| format!("--ignore={file}")).collect();
+    let ignored: Vec<&str> = ignored.iter().map(String::as_str).collect();
     check_python(&[&[["pytest", "-q"].as_slice(), ignored.as_slice()].concat()]);
 }
 
@@ -103,4 +111,26 @@ fn the_client_for_python_passes_its_tests() {
 #[ignore = "needs Python"]
 fn the_client_for_python_passes_its_tests_with_frameworks() {
     check_python(&[&[["pytest", "-q"].as_slice(), FRAMEWORK_TESTS.as_slice()].concat()]);
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn the_client_for_python_survives_cancellation() {
+    check_python(&[&[["pytest", "-q"].as_slice(), CANCELLATION_TESTS.as_slice()].concat()]);
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn the_client_for_python_survives_cancellation_on_the_newest_python() {
+    let python = conda_package("python", NEWEST_PYTHON).join("bin/python");
+    let python = python.to_str().expect("the path is UTF-8");
+    let (_directory, folder) = copied("python");
+
+    // The machine's packages are compiled for its own Python. Pip skips those that this one has.
+    let pip = [python, "-m", "pip", "install", "--quiet", "--constraint=requirements-dev.txt"];
+    let packages = ["cryptography", "fastapi", "httpx", "PyJWT", "pytest", "uvicorn"];
+    check(&folder, &[pip, packages].concat(), None);
+
+    let pytest = [python, "-m", "pytest", "-q"];
+    check(&folder, &[pytest.as_slice(), CANCELLATION_TESTS.as_slice()].concat(), None);
 }

@@ -139,7 +139,7 @@ impl Reader {
     fn command(&self, file: &str) -> Command {
         let mut command = Command::new(if file.ends_with(".py") { "python3" } else { "node" });
         if file.ends_with(".py") {
-            let python = [("openai", "3.74.1"), ("anthropic", "2.23.0"), ("httpx", "0.28.1")];
+            let python = [("openai", "3.80.0"), ("anthropic", "2.25.0"), ("httpx", "0.28.1")];
             let mut paths = vec![source("../clients/python")];
             paths.extend(python.map(|(name, version)| python_package(name, version)));
             command.env("PYTHONPATH", std::env::join_paths(paths).expect("paths"));

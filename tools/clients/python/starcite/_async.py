@@ -8,44 +8,43 @@ import random
 import secrets
 from asyncio import wrap_future
 from collections import OrderedDict, deque
-from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from functools import partial
+from http.cookiejar import CookieJar
 from inspect import isawaitable
+from math import inf
 from os import PathLike
 from ssl import SSLContext
 from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Callable, Literal, cast
+from typing import Any, Literal, Unpack, cast
 from urllib.parse import quote
 from weakref import WeakKeyDictionary
 
-import anyio
 import httpx
 
 from . import _core as core
 from . import types as t
-from ._background import AsyncRepeated, AsyncSignal, Block, async_close, async_start
+from ._background import AsyncRepeated, AsyncSignal, Block, async_close, async_finished, async_start
+from ._chunks import failure_of
 from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
 from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
 from ._joins import first_seq, prepend
+from ._keys import KEY_CONFLICTS, SEARCH_EVENTS, first_receipts, run_of, searched_type
 from ._local import Local, async_current_owner, current_owner
 from ._nodes import Node, checked_urls
 from ._outbox import Outbox, PartEncoder, Pending, Pipe, Request, Segment, is_invalid
 from ._route import PROBE_PAUSE_SECONDS, rejects_streams, route_to
 from ._text import Parts
-from ._timeouts import Timeouts
 from ._tls import shared_tls
 from ._turns import ChatTurn, History
 from ._watchdog import Answer, watchdog_of
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
 #: The server's default and limit for the events of a page.
 PAGE_EVENTS_DEFAULT = 100
 PAGE_EVENTS_MAX = 1_000
-#: How many connections stay open for the next appends of runs.
+#: How many connections stay open for the next requests.
 IDLE_POOLS_MAX = 100
 #: How often an upload checks whether the server has responded early, or the connection has ended.
 UPLOAD_CHECK_SECONDS = 0.2
@@ -53,10 +52,14 @@ UPLOAD_CHECK_SECONDS = 0.2
 LINGER_SECONDS = 0.1
 #: How many segments of a stream can lack their acknowledgement. One is under way while the next one fills.
 SEGMENTS_MAX = 2
-#: How many interrupted runs a client remembers.
+#: How many cancelled resumable runs a client remembers.
 ABANDONED_RUNS_MAX = 1_000
-# Async only: how long the end of a run may delay the timeout that has cancelled it.
-TIMEOUT_END_SECONDS = 2.0
+#: How long the end of a run may delay its cancellation. The end then continues in the background.
+CANCELLED_END_SECONDS = 2.0
+#: How a cancelled run ends.
+CANCELLED = {"status": "failed", "reason": "cancelled"}
+# Async only: the requests that one client sends at a time, besides its streams and the appends of runs.
+REQUESTS_MAX = 100
 
 
 class AsyncStarcite:
@@ -95,7 +98,8 @@ class AsyncStarcite:
         self._watchdog = watchdog_of(self._urls, tls)
         self._connect = partial(_connect, tls, compression)
         self._pools = Local(async_current_owner, partial(_AsyncPools, self._connect))
-        #: By session, the runs that were interrupted here and may still be active.
+        self._endings = Local(async_current_owner, _AsyncEndings)
+        #: By session, the resumable runs that were cancelled here and may still be active.
         self._abandoned: OrderedDict[str, int] = OrderedDict()
 
     async def __aenter__(self) -> AsyncStarcite:
@@ -106,6 +110,7 @@ class AsyncStarcite:
 
     async def close(self) -> None:
         """Ends the connections. Those of another event loop end with that loop."""
+        await self._endings.get().wait()
         self._is_closed = True
         await self._pools.get().close()
 
@@ -117,14 +122,26 @@ class AsyncStarcite:
         """Creates a session, with a random id if none is given. An id in use fails with `session_exists`.
 
         The server deletes the session `ttl_seconds` after its last event, or at `expires_at` (RFC 3339). Only a service
-        may name an `owner`. `creator_principal` applies only without authentication."""
+        may name an `owner`, and `None` is an error. `creator_principal` applies only without authentication."""
         return await self._create(id, fields)
 
-    async def open(self, id: str, **fields: Unpack[t.SessionInput]) -> AsyncSession:
-        """Creates a session unless it exists, with the options of `create`."""
-        return await self._create(id, fields, may_exist=True)
+    async def open(
+        self, id: str, *, accepted_owners: Sequence[t.Owner] = (), **fields: Unpack[t.SessionInput]
+    ) -> AsyncSession:
+        """Creates a session unless it exists, with the options of `create`.
 
-    async def _create(self, id: str | None, fields: Mapping[str, Any], may_exist: bool = False) -> AsyncSession:
+        With `owner` and a token, it raises `wrong_owner` if the session belongs neither to that owner nor to one of
+        `accepted_owners`."""
+        return await self._create(id, fields, may_exist=True, accepted_owners=accepted_owners)
+
+    async def _create(
+        self,
+        id: str | None,
+        fields: Mapping[str, Any],
+        may_exist: bool = False,
+        accepted_owners: Sequence[t.Owner] = (),
+    ) -> AsyncSession:
+        core.check_owners(fields, accepted_owners)
         # A generated id is unique, so a session with it was created by an attempt whose response was lost.
         may_exist = may_exist or id is None
         session = self.session(id or "ses_" + secrets.token_urlsafe(12))
@@ -141,6 +158,9 @@ class AsyncStarcite:
         except StarciteError as error:
             if not may_exist or error.code != "session_exists":
                 raise
+            # A client without a token has no users to keep apart.
+            if "owner" in fields and self._has_token:
+                await session._get_owned(fields["owner"], accepted_owners)
             # The server may still copy the events of a fork.
             while "fork" in fields:
                 made = await session.get()
@@ -161,10 +181,12 @@ class AsyncStarcite:
         `metadata`, `owner` and `forked_from` are filters, and an unusable value such as `None` is an error. `archived`
         selects hidden sessions. `include` adds the newest event of each session."""
         wanted = core.list_parameters(metadata, filters)
+        # A server of 0.3.0 ignores this filter.
+        owner = filters.get("owner")
         while limit is None or limit > 0:
             wanted["limit"] = str(min(limit or 100, 100))
             page = await self._request("GET", session_path(), query=wanted)
-            sessions = [session for session in page["sessions"] if core.is_owned(session, filters.get("owner"))]
+            sessions = [session for session in page["sessions"] if not owner or core.is_owned(session, owner)]
             for session in sessions:
                 yield session
             if page["next_cursor"] is None:
@@ -228,7 +250,11 @@ class AsyncStarcite:
     async def issue_token(self, **wanted: Unpack[t.TokenRequest]) -> t.IssuedToken:
         """Issues a token for a user or an agent, which lasts `ttl_seconds`, by default 600.
 
-        A user's token reaches the user's sessions and those of `owner_principal_ids`, or exactly `session_ids`."""
+        A user's token reaches the user's sessions and those of `owner_principal_ids`, or exactly `session_ids`.
+        `None` or an empty list for `session_ids` is an error."""
+        if "session_ids" in wanted and not wanted["session_ids"]:
+            text = "`session_ids` must be a list of at least one id, or be left out"
+            raise StarciteError("POST /v1/auth/issue", "invalid_issue_request", text)
         return cast(t.IssuedToken, await self._request("POST", "/v1/auth/issue", wanted))
 
     async def _ask_token(self, request: str, tries: core.Tries) -> str | None:
@@ -308,7 +334,7 @@ class AsyncStarcite:
             if upload is not None:
                 headers["content-type"] = "application/x-ndjson"
             try:
-                async with pools.borrow(is_for_run, upload is not None) as http:
+                async with pools.borrow(is_for_run) as http:
                     sent = content if upload is None else upload(partial(pools.has_input, http, node))
                     traced = {"trace": partial(self._trace, node, http)} if is_traced else None
                     url = node.url + path
@@ -317,6 +343,8 @@ class AsyncStarcite:
                             method, url, content=sent, params=query, headers=headers, timeout=timeout, extensions=traced
                         )
                         wait.feed()
+                    # An upload may get this connection next.
+                    pools.add_connection(http, node, response.extensions["network_stream"])
             except httpx.TransportError as broken:
                 error = core.lost(f"{method} {path}", broken)
             else:
@@ -429,55 +457,73 @@ def _connect(tls: Local[SSLContext], compression: bool) -> httpx.AsyncClient:
 
 
 class _AsyncPools:
-    """The connections of one process or event loop."""
+    """The connections of one process or event loop. Each request has a pool of httpx to itself, with at most one
+    connection for each node.
+
+    A shared pool scans all its connections for each waiting request. It also keeps the connection or the slot of a
+    request for good if that is cancelled at the wrong moment."""
 
     def __init__(self, connect: Callable[[], httpx.AsyncClient]) -> None:
-        self._connect, self._main = connect, connect()
-        #: The main pool, unless a run is appending through it. Batches use it first, for its warm connection.
-        self._idle_main = deque([self._main])
-        #: The other pools that no run is using. An upload must know its connection, and these have one for each node.
+        self._connect, self._is_closed = connect, False
+        #: A load balancer may choose the node by a cookie.
+        self._cookies = CookieJar()
+        #: The pools that no request is using. The last one has the warmest connection.
         self._idle: deque[httpx.AsyncClient] = deque()
-        #: The network streams of each such pool.
+        self._busy: set[httpx.AsyncClient] = set()
+        #: The network streams of each pool.
         self._connections: WeakKeyDictionary[httpx.AsyncClient, dict[Node, Any]] = WeakKeyDictionary()
         # Async only
         self._closer: AsyncGenerator[None, None] | None = None
+        self._slots = asyncio.Semaphore(REQUESTS_MAX)
 
     @asynccontextmanager
-    async def borrow(self, is_for_run: bool, is_upload: bool) -> AsyncGenerator[httpx.AsyncClient, None]:
-        """The pool for one request. Runs that append at the same time get one each: a pool of httpx scans all its
-        connections for each waiting request, and assigns the same idle one to all of them."""
-        if self._main.is_closed:
-            # The application's own cleanup can follow that of the pools.
-            async with self._connect() as http:
-                yield http
-            return
+    async def borrow(self, is_for_run: bool) -> AsyncGenerator[httpx.AsyncClient, None]:
+        """The pool for one request. The appends of runs wait for no other request."""
+        turn: Any = nullcontext()
         # Async only
-        if self._closer is None:
+        if self._closer is None and not self._is_closed:
             self._closer = self._close_with_loop()
             await self._closer.__anext__()
-
         if not is_for_run:
-            yield self._main
+            turn = self._slot()
+
+        async with turn:
+            try:
+                http = self._idle.pop()
+            except IndexError:
+                http = self._connect()
+                http.cookies = self._cookies
+            self._busy.add(http)
+            is_reusable = False
+            try:
+                yield http
+                is_reusable = True
+            finally:
+                self._busy.discard(http)
+                await self._take_back(http, is_reusable)
+
+    async def _take_back(self, http: httpx.AsyncClient, is_reusable: bool) -> None:
+        # The application's own cleanup can follow that of the pools.
+        if self._is_closed or not is_reusable:
+            await http.aclose()
             return
+        self._idle.append(http)
+        if len(self._idle) > IDLE_POOLS_MAX:
+            with suppress(IndexError):
+                await self._idle.popleft().aclose()
+
+    # Async only: a program can start far more tasks than it can open sockets.
+    @asynccontextmanager
+    async def _slot(self) -> AsyncGenerator[None, None]:
         try:
-            http = (self._idle if is_upload else self._idle_main or self._idle).pop()
-        except IndexError:
-            http = self._connect()
-            # A load balancer may choose the node by a cookie.
-            http.cookies = self._main.cookies.jar
+            async with asyncio.timeout(core.ANSWER_SECONDS if self._slots.locked() else None):
+                await self._slots.acquire()
+        except TimeoutError:
+            raise httpx.PoolTimeout(f"{REQUESTS_MAX} earlier requests still wait for the server") from None
         try:
-            yield http
+            yield
         finally:
-            if http is self._main:
-                self._idle_main.append(http)
-            elif self._main.is_closed:
-                await http.aclose()
-            else:
-                # An answer's next upload follows at once, and takes the same connection.
-                (self._idle.append if is_upload else self._idle.appendleft)(http)
-                if len(self._idle) > IDLE_POOLS_MAX:
-                    with suppress(IndexError):
-                        await self._idle.popleft().aclose()
+            self._slots.release()
 
     def add_connection(self, http: httpx.AsyncClient, node: Node, stream: object) -> None:
         self._connections.setdefault(http, {})[node] = stream
@@ -488,7 +534,9 @@ class _AsyncPools:
         return stream is not None and bool(stream.get_extra_info("is_readable"))
 
     async def close(self) -> None:
-        await self._main.aclose()
+        self._is_closed = True
+        for http in self._busy.copy():
+            await http.aclose()
         with suppress(IndexError):
             while True:
                 await self._idle.pop().aclose()
@@ -504,6 +552,33 @@ class _AsyncPools:
         finally:
             self._closer = None
             await self.close()
+
+
+class _AsyncEndings:
+    """Ends cancelled runs in the background, where a further cancellation does not reach them."""
+
+    def __init__(self) -> None:
+        #: The session of each task or thread.
+        self._sessions: dict[Any, str] = {}
+
+    async def add(self, session: str, end: Callable[[], Any]) -> None:
+        self.start(session, end)
+        await self.wait(session)
+
+    def start(self, session: str, end: Callable[[], Any]) -> None:
+        async def try_to_end() -> None:
+            # The run then lapses as `lost`, and the caller gets its cancellation.
+            with suppress(Exception):
+                await end()
+
+        self._sessions[async_start(try_to_end)] = session
+
+    async def wait(self, session: str | None = None) -> None:
+        """Gives the runs of one session, or of all, a short time to end."""
+        awaited = [task for task, id in self._sessions.copy().items() if session in (None, id)]
+        await async_finished(awaited, CANCELLED_END_SECONDS)
+        for task in await async_finished([*self._sessions], 0):
+            self._sessions.pop(task, None)
 
 
 class _AsyncLease:
@@ -641,10 +716,9 @@ class _AsyncWriter:
         pipes: Iterable[Pipe] = (),
     ) -> Pending:
         """Takes an event."""
-        key = event.get("idempotency_key", key)
-        # With a token the server recognizes producers alone.
-        producer = key if self._client._has_token else None
-        return self._enqueue(Pending([event], key=key, producer=producer, expected_seq=expected_seq, pipes=pipes))
+        members = dict(event)
+        key = members.pop("idempotency_key", key)
+        return self._enqueue(Pending([members], key=key, expected_seq=expected_seq, pipes=pipes))
 
     def begin_stream(self, type: str, fields: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], Pending]:
         """Returns a function that takes a payload. The parts of a segment share one result, which follows its end."""
@@ -676,7 +750,7 @@ class _AsyncWriter:
             if others := sorted(event.keys() - known):
                 text = f"in `events[{place}]`, `{others[0]}` is not a member of an event in a batch"
                 raise StarciteError(f"POST {session_path(self._session, 'append')}", "invalid_event", text)
-        return self._enqueue(Pending(batch, producer=key, expected_seq=expected_seq))
+        return self._enqueue(Pending(batch, key=key, is_batch=True, expected_seq=expected_seq))
 
     def _enqueue(self, pending: Pending) -> Pending:
         outbox = self._outboxes.get()
@@ -698,7 +772,7 @@ class _AsyncWriter:
                     if not call.texts:
                         outbox.stored([])
                         continue
-                answer = await self._post(outbox.batch())
+                answer = await self._post_call(outbox, call)
                 receipts, stops = answer["events"], answer.get("stop", False)
             except BaseException as error:
                 # Also where the process is being ended: others wait for these events.
@@ -774,6 +848,70 @@ class _AsyncWriter:
         finally:
             self._is_probing = False
 
+    async def _post_call(self, outbox: Outbox, call: Pending) -> Any:
+        """The server's response, or the first receipts if another run has stored the call's key."""
+        if (key := call.key) is None:
+            return await self._post(outbox.batch())
+        if (call.is_batch or self._client._has_token) and (older := await self._find_as_producer(call, key)):
+            if run_of(older) == self._run:
+                return await self._post(outbox.batch_as_producer(key))
+            return await self._first_receipts(call, key, older)
+        try:
+            return await self._post(outbox.batch())
+        except StarciteError as error:
+            if error.code not in KEY_CONFLICTS:
+                raise
+            stored = await self._search(call, {"idempotency_key": key}, inf)
+            if stored is None or run_of(stored) == self._run:
+                raise
+        return await self._first_receipts(call, key, stored)
+
+    async def _find_as_producer(self, call: Pending, key: str) -> t.Event | None:
+        """Version 0.7.0 sent these keys as producers, so the server does not know them as keys."""
+        found = await self._search(call, {"producer_id": key, "producer_seq": 1}, SEARCH_EVENTS + len(call.texts) - 1)
+        if found is None:
+            return None
+        # A fork inherits events, but no keys.
+        record = await self._client._request("GET", session_path(self._session))
+        return found if found["seq"] > record.get("forked_from", {"seq": 0})["seq"] else None
+
+    async def _search(self, call: Pending, marks: Mapping[str, object], count: float) -> t.Event | None:
+        """The newest event with these members, among the last `count` of the type of the call's first event."""
+        place = parameters(last=SEARCH_EVENTS)
+        while call.texts and count > 0:
+            try:
+                page = await self._read(parameters(searched_type(call.texts)) | place)
+            except StarciteError as error:
+                if core.is_unavailable(error):
+                    raise
+                # A token may lack the right to read. The append reports any other cause.
+                break
+            found: list[t.Event] = [event for event in page["events"] if marks.items() <= event.items()]
+            if found:
+                return found[-1]
+            if page["previous_cursor"] is None:
+                break
+            place, count = parameters(before=page["previous_cursor"], limit=SEARCH_EVENTS), count - SEARCH_EVENTS
+        return None
+
+    async def _first_receipts(self, call: Pending, key: str, first: t.Event) -> Any:
+        """A response with the receipts of the append that begins with `first`, if it has the same content."""
+        stored = [first]
+        # One more event shows whether the stored batch is longer.
+        while True:
+            page = await self._read(parameters(cursor=stored[-1]["seq"], limit=len(call.texts) + 1 - len(stored)))
+            stored += page["events"]
+            if page["next_cursor"] is None or len(stored) > len(call.texts):
+                break
+        own = [event for event in stored if event is first or event.get("producer_id") == key]
+        if (receipts := first_receipts(call.texts, own, page["last_seq"])) is None:
+            text = f"the key {key!r} was already used with different content, at seq {first['seq']}"
+            raise StarciteError(f"POST {session_path(self._session, 'append')}", "idempotency_conflict", text, 409)
+        return {"events": receipts}
+
+    async def _read(self, query: dict[str, str]) -> t.EventPage:
+        return cast(t.EventPage, await self._client._request("GET", session_path(self._session, "events"), query=query))
+
     async def _post(self, request: Request) -> Any:
         path = session_path(self._session, "append")
         try:
@@ -782,9 +920,8 @@ class _AsyncWriter:
             if error.code != "expected_seq_conflict" or not error.may_be_done:
                 raise
             # An earlier attempt may be what has moved the session on.
-            query = parameters(cursor=request.expected_seq, limit=1)
             try:
-                page = await self._client._request("GET", session_path(self._session, "events"), query=query)
+                page = await self._read(parameters(cursor=request.expected_seq, limit=1))
             except StarciteError as unread:
                 raise error from unread
             if not any(request.begins_with(event) for event in page["events"]):
@@ -811,6 +948,15 @@ class AsyncSession:
         """Reads the session's record."""
         record: t.Session = await self._ask("GET")
         self._life_seen = record["created_at"]
+        return record
+
+    async def _get_owned(self, owner: t.Owner, accepted: Sequence[t.Owner]) -> t.Session:
+        """The same, but refuses the session of another owner."""
+        record = await self.get()
+        if not core.is_owned(record, owner, *accepted):
+            # The message may reach the user, so it does not name the real owner.
+            text = f"the session {self.id!r} does not belong to {owner['type']}:{owner['id']}"
+            raise StarciteError(f"GET {session_path(self.id)}", "wrong_owner", text, 403)
         return record
 
     async def _get_life(self, created_at: str | None) -> t.Session:
@@ -852,12 +998,13 @@ class AsyncSession:
         return cast(t.Deleted, await self._ask("DELETE", query=wanted))
 
     async def redact(
-        self, first: int, last: int | None = None, *, forks: bool = False, created_at: str | None = None
+        self, first: int, last: int | None = None, *, forks: bool = True, created_at: str | None = None
     ) -> t.Redactions:
-        """Erases the content of the events `first` to `last`, and returns the session's receipt."""
+        """Erases the content of the events `first` to `last`, and returns the session's receipt. With `forks`, it
+        also erases them in all forks that have them."""
         # A retry must not reach a later session with the same id.
         created_at = created_at or (await self.get())["created_at"]
-        wanted = parameters(created_at=created_at, forks="true" if forks else None)
+        wanted = parameters(created_at=created_at, forks="false" if forks is False else "true")
         body = {"from": first, "to": first if last is None else last}
         return cast(t.Redactions, await self._ask("POST", "redact", body=body, query=wanted))
 
@@ -880,8 +1027,8 @@ class AsyncSession:
         expected_seq: int | None = None,
         **fields: Unpack[t.EventInput],
     ) -> t.Receipt:
-        """Appends an event exactly once. The session stores one event for each `key`, from any client. `expected_seq`
-        is the `last_seq` that the session must have.
+        """Appends an event exactly once. The session stores one event for each `key`, from any client and in any
+        run. `expected_seq` is the `last_seq` that the session must have.
 
         With a token, the server refuses any `actor` but the token's principal. `metadata`, `refs` and `source` are for
         your application."""
@@ -981,9 +1128,12 @@ class AsyncSession:
         """Returns a model's history: up to `last` questions and answers, or all with `None`, oldest first. The list
         begins and ends with a question, unless it is empty.
 
-        A question is the `text` of an event of `question_type`. An answer is the text at the path `join` in all of a
-        run's events of `answer_type`, whatever was stored between them. It stands where its run started, or after a
-        question that the run stored before its first token. Blank answers are omitted."""
+        A question is the `text` of an event of `question_type`. An answer is the text in all of a run's events of
+        `answer_type`, whatever was stored between them. It stands where its run started, or after a question that the
+        run stored before its first token. Blank answers are omitted.
+
+        `join` is the path of the text in parts of your own form. The chunks of common providers need none. An answer
+        in which no text is found raises `invalid_event`."""
         history = History(self.id, last, question_type, answer_type, join)
         shown = parameters([question_type, answer_type, "run.started"], join=join, created_at=created_at)
         # A question and its answer usually take three events.
@@ -1049,12 +1199,13 @@ class AsyncSession:
         finally:
             await events.aclose()
 
-    def run(self, worker: str | None = None, **fields: Unpack[t.RunInput]) -> AsyncRun:
+    def run(self, worker: str | None = None, *, resumable: bool = False, **fields: Unpack[t.RunInput]) -> AsyncRun:
         """Returns a context manager that starts, renews and ends a run. `worker` is a name for readers.
 
         `takeover` ends an active run, instead of failing with `run_active`. After a crash, the run is `lost` within
-        `ttl_seconds`, by default 30, and the server appends the payload `on_lost`."""
-        return AsyncRun(self, {**fields, "worker": worker})
+        `ttl_seconds`, by default 30, and the server appends the payload `on_lost`. A `resumable` run is left in the
+        same way after a cancellation, so that another worker resumes it."""
+        return AsyncRun(self, {**fields, "worker": worker}, resumable)
 
     async def answer(
         self,
@@ -1129,18 +1280,16 @@ class AsyncSession:
 
 
 class AsyncRun:
-    """An answer that is being written. It ends with its with-statement: `done`, `failed` if that raises or times
-    out, or `stopped` if a reader has asked for it. After Ctrl+C or another cancellation, it ends as `lost`."""
+    """An answer that is being written. It ends with its with-statement: `done`, `failed` if that raises, or `stopped`
+    if a reader has asked for it. A timeout, Ctrl+C or any other cancellation ends it as `failed` with the reason
+    `cancelled`, unless it is `resumable`."""
 
-    def __init__(self, session: AsyncSession, fields: Mapping[str, Any]) -> None:
-        self._session, self._fields = session, fields
+    def __init__(self, session: AsyncSession, fields: Mapping[str, Any], is_resumable: bool) -> None:
+        self._session, self._fields, self._is_resumable = session, fields, is_resumable
 
     async def __aenter__(self) -> AsyncRun:
-        begin: Callable[[], Any] = self._begin
-        # Async only
-        begin = self._begin_shielded
-
-        begun = await begin()
+        self._endings = self._session._client._endings.get()
+        begun = await self._begin()
         self.id: int = begun["run"]
         self._owner = current_owner()
         self._writer = _AsyncWriter(self._session._client, self._session.id, self.id)
@@ -1148,7 +1297,7 @@ class AsyncRun:
         self._seq, self._is_active = begun["seq"], True
         self._watching: Any = None
         # Async only
-        self._block = Block()
+        self._block = Block(self._leave)
         self._watching = async_start(self._watch)
 
         return self
@@ -1156,79 +1305,90 @@ class AsyncRun:
     async def __aexit__(
         self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None
     ) -> bool:
-        if self._owner != current_owner():
-            # A forked child leaves the run to its parent.
+        # A forked child leaves the run to its parent.
+        if self._owner != current_owner() or not self._is_active:
             return False
-        self._renewing.close()
-        self._is_active = False
+        # Async only
+        if self._block.was_ended_by(error):
+            error = None
+
+        if core.is_stop(error):
+            error = None
+        if error is not None and not isinstance(error, Exception):
+            self._leave()
+            await self._endings.wait(self._session.id)
+            return False
+
+        self._deactivate()
+        end = partial(self._end, has_failed=error is not None)
         try:
-            # Async only
-            if self._block.was_ended_by(error):
-                error = None
-            tasks = [task for task in (self._watching, self._writer.prober) if task is not None]
-            for task in tasks:
-                task.cancel()
-            await asyncio.wait(tasks)
-
-            if error is None or isinstance(error, Exception):
-                return await self._end(None if isinstance(error, RunStopped) else error)
-        except BaseException as interruption:
-            if not isinstance(interruption, Exception):
-                await self._abandon(interruption)
-            raise
-        await self._abandon(error)
-        return False
-
-    async def _begin(self) -> Any:
-        # The key lets the server recognize a repetition.
-        wanted = {"idempotency_key": secrets.token_urlsafe(12), **self._fields}
-        if (abandoned := self._session._client._abandoned.pop(self._session.id, None)) is not None:
-            try:
-                # The renewal ensures that the takeover ends this run, and not that of another worker.
-                await self._session._ask("POST", "runs", abandoned, "renew")
-                wanted["takeover"] = True
-            except StarciteError as error:
-                if core.is_unavailable(error):
-                    raise
-        return await self._session._ask("POST", "runs", body=wanted)
-
-    # Async only: the server may start the run although a timeout cancels the request.
-    async def _begin_shielded(self) -> Any:
-        self._timeouts = Timeouts()
-        beginning = asyncio.ensure_future(self._begin())
-        try:
-            return await asyncio.shield(beginning)
-        except asyncio.CancelledError as error:
-            with anyio.move_on_after(TIMEOUT_END_SECONDS, shield=True), suppress(Exception):
-                if await self._timeouts.have_raised(error):
-                    await self._session._ask("POST", "runs", (await beginning)["run"], "end", body={"status": "failed"})
-            raise
-        finally:
-            beginning.cancel()
-
-    async def _abandon(self, error: BaseException) -> None:
-        """Leaves the run active, since the process may be ending. It is then lost, and another worker resumes it."""
-        abandoned = self._session._client._abandoned
-        abandoned[self._session.id] = self.id
-        if len(abandoned) > ABANDONED_RUNS_MAX:
-            abandoned.popitem(last=False)
-        # Async only: the process outlives a timeout. Without the shield, anyio would cancel each further await.
-        if isinstance(error, asyncio.CancelledError):
-            with anyio.move_on_after(TIMEOUT_END_SECONDS, shield=True), suppress(Exception):
-                if await self._timeouts.have_raised(error):
-                    await self._end(error)
-
-    async def _end(self, error: BaseException | None) -> bool:
-        """Returns whether the with-statement ends without an error."""
-        await self._writer.flush()
-        status = "failed" if error else "stopped" if self.is_stopped else "done"
-        try:
-            await self._session._ask("POST", "runs", self.id, "end", body={"status": status})
+            await end()
         except StarciteError:
             # What the block raised says more.
             if error is None:
                 raise
+        except BaseException as interruption:
+            if not isinstance(interruption, Exception):
+                await self._endings.add(self._session.id, end)
+            raise
         return error is None
+
+    async def _begin(self) -> Any:
+        session = self._session
+        await self._endings.wait(session.id)
+        # The key lets the server recognize a repetition.
+        wanted = {"idempotency_key": secrets.token_urlsafe(12), **self._fields}
+        if (abandoned := session._client._abandoned.pop(session.id, None)) is not None:
+            try:
+                # The renewal ensures that the takeover ends this run, and not that of another worker.
+                await session._ask("POST", "runs", abandoned, "renew")
+                wanted["takeover"] = True
+            except StarciteError as error:
+                if core.is_unavailable(error):
+                    raise
+        try:
+            return await session._ask("POST", "runs", body=wanted)
+        except BaseException as error:
+            if not isinstance(error, Exception) and not self._is_resumable:
+                await self._endings.add(session.id, partial(self._end_unseen, wanted))
+            raise
+
+    async def _end_unseen(self, wanted: Mapping[str, Any]) -> None:
+        """Ends the run that a cancelled request may have started. A repetition finds it, and replaces no other run."""
+        repeated, tries = {**wanted, "takeover": None}, core.Tries(CANCELLED_END_SECONDS)
+        begun = await self._session._ask("POST", "runs", body=repeated, tries=tries)
+        await self._session._ask("POST", "runs", begun["run"], "end", body=CANCELLED)
+
+    def _deactivate(self) -> None:
+        self._renewing.close()
+        self._is_active = False
+        # Async only
+        for task in self._helpers():
+            task.cancel()
+
+    def _leave(self) -> None:
+        """Ends a cancelled run, or leaves a resumable one to be lost. Nobody resumes what a reader has stopped."""
+        self._deactivate()
+        if self.is_stopped or not self._is_resumable:
+            self._endings.start(self._session.id, partial(self._end, is_cancelled=True))
+            return
+        abandoned = self._session._client._abandoned
+        abandoned[self._session.id] = self.id
+        if len(abandoned) > ABANDONED_RUNS_MAX:
+            abandoned.popitem(last=False)
+
+    async def _end(self, has_failed: bool = False, is_cancelled: bool = False) -> None:
+        await self._writer.flush()
+        body = {"status": "failed" if has_failed else "stopped" if self.is_stopped else "done"}
+        if is_cancelled and not self.is_stopped:
+            body = CANCELLED
+        await self._session._ask("POST", "runs", self.id, "end", body=body)
+        # Async only
+        await asyncio.wait(self._helpers())
+
+    # Async only
+    def _helpers(self) -> list[asyncio.Task[None]]:
+        return [task for task in (self._watching, self._writer.prober) if task is not None]
 
     @property
     def is_stopped(self) -> bool:
@@ -1260,12 +1420,14 @@ class AsyncRun:
         `{"text": ...}`. A part can also be a payload, or an object of the `openai` or `anthropic` package. Empty parts
         are skipped.
 
-        If a part cannot be stored, `pipe` raises its error and sends no later part."""
+        If a part cannot be stored, `pipe` raises its error and sends no later part. After a part whose `type` is
+        `error` or `response.failed`, it raises `model_failed`."""
         # A thread needs a watcher only here, because uploads and lingering batches report a stop late.
         if self._watching is None and self._session._client._streams_uploads is not False:
             self._watching = async_start(self._watch)
         parts, writer = Parts(), self._writer
         sent: deque[Pending] = deque()
+        failure = None
         try:
             put = writer.begin_stream(type, fields)
             async for part in stream:
@@ -1275,13 +1437,15 @@ class AsyncRun:
                 pending = put(payload)
                 if not sent or sent[-1] is not pending:
                     sent.append(pending)
-                if writer.is_stopped:
+                if writer.is_stopped or (failure := failure_of(payload)) is not None:
                     break
                 while len(sent) > SEGMENTS_MAX or (len(sent) > 1 and sent[0].done()):
                     await self._stored(sent.popleft())
             writer.end_segment()
             while sent:
                 await self._stored(sent.popleft())
+            if failure is not None:
+                raise StarciteError("pipe()", "model_failed", f"the model has failed: {failure}")
         except BaseException:
             writer.end_segment()
             # A model would go on writing.

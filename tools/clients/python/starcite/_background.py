@@ -4,24 +4,34 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Awaitable, Coroutine
+import time
+from collections.abc import Awaitable, Callable, Collection, Coroutine
 from contextlib import suppress
 from inspect import isawaitable
-from typing import Any, Callable
+from typing import Any
+
+import anyio
 
 
 class Block:
     """The with-statement that a task has entered, to cancel it as `asyncio.timeout` does."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_orphaned: Callable[[], None]) -> None:
+        """A block in an async generator outlives a task that is cancelled while the generator is suspended. Only the
+        garbage collector would end that block, so `on_orphaned` is called at once."""
         task = asyncio.current_task()
         assert task is not None, "a coroutine runs in a task"
         self._task = task
-        # Only from Python 3.11 on do tasks count their cancellations.
-        self._count_before = getattr(task, "cancelling", int)()
+        self._count_before = task.cancelling()
         self._is_cancelled = False
         #: Whether it knows already why it should end.
         self.is_told = False
+        self._on_orphaned = on_orphaned
+        task.add_done_callback(self._on_task_done)
+
+    def _on_task_done(self, task: asyncio.Task[object]) -> None:
+        if task.cancelled():
+            self._on_orphaned()
 
     def cancel(self) -> None:
         if not self.is_told:
@@ -31,9 +41,10 @@ class Block:
     def was_ended_by(self, error: BaseException | None) -> bool:
         """Whether the error that ends it is this cancellation, and not another one."""
         self.is_told = True
+        self._task.remove_done_callback(self._on_task_done)
         if not self._is_cancelled:
             return False
-        count = getattr(self._task, "uncancel", int)()
+        count = self._task.uncancel()
         return isinstance(error, asyncio.CancelledError) and count <= self._count_before
 
 
@@ -62,6 +73,23 @@ def start(function: Callable[[], None]) -> threading.Thread:
     thread = threading.Thread(target=function, name="starcite", daemon=True)
     thread.start()
     return thread
+
+
+async def async_finished(tasks: Collection[asyncio.Task[None]], seconds: float) -> set[asyncio.Task[None]]:
+    """Waits for the tasks, and returns those that have finished in time. A cancelled caller can wait too."""
+    if not all(task.done() for task in tasks) and seconds > 0:
+        # Without the shield, anyio would cancel each further await.
+        with anyio.CancelScope(shield=True):
+            await asyncio.wait(tasks, timeout=seconds)
+    return {task for task in tasks if task.done()}
+
+
+def finished(threads: Collection[threading.Thread], seconds: float) -> set[threading.Thread]:
+    """The same for threads."""
+    deadline = time.monotonic() + seconds
+    for thread in threads:
+        thread.join(max(deadline - time.monotonic(), 0))
+    return {thread for thread in threads if not thread.is_alive()}
 
 
 class AsyncSignal:
@@ -109,7 +137,8 @@ class AsyncRepeated:
         self._task = async_start(self._run)
 
     async def _run(self) -> None:
-        while True:
+        # anyio can swallow a cancellation that arrives while it connects.
+        while not self._task.cancelling():
             await asyncio.sleep(self._seconds)
             await self._function()
 

@@ -7,8 +7,8 @@ import math
 import random
 import re
 import time
-from collections.abc import Awaitable, Iterable, Mapping
-from typing import Any, Callable, Union
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Any, TypeGuard
 from urllib.parse import quote
 from uuid import UUID
 
@@ -50,15 +50,16 @@ PROXY_TIMEOUTS = (408, 499)
 #: Statuses after which another try may help. `None` stands for a connection that was lost.
 PASSING = {None, 429, *PROXY_TIMEOUTS, *range(500, 600)}
 
-Types = Union[str, Iterable[str], None]
-Token = Union[str, Callable[[], str], None]
-AsyncToken = Union[str, Callable[[], Union[str, Awaitable[str]]], None]
+Types = str | Iterable[str] | None
+Token = str | Callable[[], str] | None
+AsyncToken = str | Callable[[], str | Awaitable[str]] | None
 
 
 class StarciteError(Exception):
     """A request that failed. Programs branch on `code`: docs/reference/errors.md lists the server's codes.
     `connection_lost` says that no answer came, `no_token` that the token is unusable, `bad_url` that the URL is,
-    and `bad_certificate` that the client cannot verify the server.
+    `bad_certificate` that the client cannot verify the server, and `wrong_owner` that a session belongs to another
+    than the `owner` of the call. `model_failed` says that a piped stream has reported a failure.
 
     The error also has the `message`, the HTTP `status`, the `request`, and the server's whole response as `details`.
     If `may_be_done` is true, the request may have taken effect."""
@@ -102,6 +103,13 @@ class RunStopped(Exception):
     """A reader has asked the run to stop. The run's with-statement ends quietly with it."""
 
 
+def is_stop(error: BaseException | None) -> bool:
+    """Whether the error is a stop and nothing else. A task group wraps the errors of its tasks."""
+    if isinstance(error, BaseExceptionGroup):
+        return error.split(RunStopped)[1] is None
+    return isinstance(error, RunStopped)
+
+
 def lost(request: str, error: httpx.TransportError) -> StarciteError:
     """The error of a request without an answer."""
     text = f"{type(error).__name__}: {error}".rstrip(": ")
@@ -113,7 +121,7 @@ def lost(request: str, error: httpx.TransportError) -> StarciteError:
         return StarciteError(request, "bad_certificate", text)
     failure = StarciteError(request, "connection_lost", text)
     # Nothing was sent where there was no connection.
-    failure.may_be_done = not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout))
+    failure.may_be_done = not isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout))
     return failure
 
 
@@ -338,7 +346,7 @@ def list_parameters(metadata: object, options: Mapping[str, object]) -> dict[str
             if value is None:
                 continue
         elif name == "owner":
-            if not (isinstance(value, Mapping) and all(isinstance(value.get(key), str) for key in ("type", "id"))):
+            if not _is_owner(value):
                 raise invalid(name, "must have the strings `type` and `id`")
             query[name] = f"{value['type']}:{value['id']}"
             continue
@@ -353,10 +361,30 @@ def list_parameters(metadata: object, options: Mapping[str, object]) -> dict[str
     return query
 
 
-def is_owned(session: Mapping[str, Any], owner: Mapping[str, object] | None) -> bool:
-    """Whether a list by owner includes a session. A server of 0.3.0 ignores that filter."""
-    keys = ("tenant_id", "type", "id")
-    return owner is None or all(owner.get(key) in (None, session["creator_principal"][key]) for key in keys)
+def _is_owner(value: object) -> TypeGuard[Mapping[str, str]]:
+    return isinstance(value, Mapping) and all(isinstance(value.get(key), str) for key in ("type", "id"))
+
+
+def check_owners(fields: Mapping[str, Any], accepted: Sequence[object]) -> None:
+    """The server takes `None` for no owner. The session would then belong to the backend for good."""
+    if "owner" in fields and not _is_owner(fields["owner"]):
+        text = f"`owner` must have the strings `type` and `id`, and is {fields['owner']!r:.100}"
+    elif not isinstance(accepted, Sequence) or not all(map(_is_owner, accepted)):
+        text = "`accepted_owners` must be a list of owners, with the strings `type` and `id`"
+    elif accepted and "owner" not in fields:
+        text = "`accepted_owners` needs an `owner`"
+    else:
+        return
+    raise StarciteError(f"POST {session_path()}", "invalid_session", text)
+
+
+def is_owned(session: Mapping[str, Any], *owners: Mapping[str, object]) -> bool:
+    """Whether a session belongs to one of these owners."""
+    creator, keys = session["creator_principal"], ("type", "id")
+    return any(
+        all(owner.get(key) == creator[key] for key in keys) and owner.get("tenant_id") in (None, creator["tenant_id"])
+        for owner in owners
+    )
 
 
 def scanned_seq(page: EventPage) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Literal, TypedDict, Union
+from typing import Any, Literal, TypedDict
 from urllib.parse import quote
 
 from ._core import SUBSCRIPTIONS, Types
@@ -52,7 +52,7 @@ class DeletedChange(_Change):
     kind: Literal["deleted"]
 
 
-FeedChange = Union[SessionChange, EventChange, RedactedChange, DeletedChange]
+FeedChange = SessionChange | EventChange | RedactedChange | DeletedChange
 
 
 def feed_path(name: str) -> str:

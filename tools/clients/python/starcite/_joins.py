@@ -12,16 +12,6 @@ def first_seq(event: Event) -> int:
     return event.get("first_seq", event["seq"])
 
 
-def text_at(event: Event, path: str) -> str:
-    """The string at a path of the payload. It is empty if the path leads to no string."""
-    try:
-        holder, key = _place(event, path)
-    except (LookupError, TypeError, ValueError):
-        return ""
-    text = holder[key]
-    return text if isinstance(text, str) else ""
-
-
 def prepend(rest: Event, beginning: Event, overlap: Event, path: str) -> None:
     """Puts the beginning of a joined event before its rest. Both contain the text of `overlap`."""
     start, shared, end = (utf16(holder[key]) for holder, key in (_place(it, path) for it in (beginning, overlap, rest)))

@@ -6,9 +6,9 @@ import json
 import secrets
 import threading
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
-from typing import Any, Callable, NamedTuple
+from typing import Any, NamedTuple
 
 from ._core import StarciteError
 from .types import Event, Receipt
@@ -31,6 +31,15 @@ def _encode(members: Mapping[str, Any]) -> bytes:
 def _encode_value(value: object) -> bytes:
     # UTF-8 has no form for half a surrogate pair, and Python's escape for it is that of JSON.
     return _JSON.encode(value).encode(errors="backslashreplace")
+
+
+def _numbered(texts: list[bytes], producer: str, first: int) -> list[bytes]:
+    named = _encode({"producer_id": producer})[1:-1]
+    return [b'%s,%s,"producer_seq":%d}' % (text[:-1], named, n) for n, text in enumerate(texts, first)]
+
+
+def _with_key(texts: list[bytes], key: str) -> list[bytes]:
+    return [b"%s,%s" % (text[:-1], _encode({"idempotency_key": key})[1:]) for text in texts]
 
 
 class PartEncoder:
@@ -72,16 +81,16 @@ class Pending(Future):  # type: ignore[type-arg]
         events: Sequence[Mapping[str, Any]],
         *,
         key: str | None = None,
-        producer: str | None = None,
+        is_batch: bool = False,
         expected_seq: int | None = None,
         pipes: Iterable[Pipe] = (),
     ) -> None:
-        """The server recognizes a retry by `producer` or `key`. Without both, the outbox is the producer."""
+        """The server recognizes a retry by `key`. Without one, the outbox is the producer."""
         super().__init__()
-        self.texts = [_encode({"idempotency_key": key, **event}) for event in events]
-        self.key, self.producer, self.expected_seq = key, producer, expected_seq
+        self.texts = [_encode(event) for event in events]
+        self.key, self.is_batch, self.expected_seq = key, is_batch, expected_seq
         #: Whether it cannot share a request. The server would not recognize a retry of others together with a key.
-        self.is_alone = len(events) != 1 or (key, producer, expected_seq) != (None, None, None)
+        self.is_alone = len(events) != 1 or (key, expected_seq) != (None, None)
         #: The pipes whose parts it holds. Pipes that run at the same time share segments.
         self.pipes = set(pipes)
         if self.pipes:
@@ -224,17 +233,25 @@ class Outbox:
         """The calls that were taken, as a batch."""
         first = self._calls[0]
         texts = [text for call in self._calls for text in call.texts]
-        producer, number = first.producer, 1
-        if producer is None and first.key is None:
-            producer, number = self._producer, self._next
+        if first.key is None:
             self._next += len(texts)
-        marks: dict[str, object] = {"idempotency_key": first.key}
-        if producer is not None:
-            marks = {"producer_id": producer, "producer_seq": number}
-            named = _encode({"producer_id": producer})[1:-1]
-            texts = [b'%s,%s,"producer_seq":%d}' % (text[:-1], named, n) for n, text in enumerate(texts, number)]
+            return self._of_producer(texts, self._producer, self._next - len(texts))
+        # A key for each event would displace the session's other keys. All batches end at one number, so that a longer
+        # one cannot continue a stored one.
+        rest = _numbered(texts[1:], first.key, BATCH_EVENTS_MAX + 2 - len(texts))
+        return self._request(_with_key(texts[:1], first.key) + rest, {"idempotency_key": first.key})
+
+    def batch_as_producer(self, key: str) -> Request:
+        """The keyed call that was taken, with its key as the producer."""
+        call = self._calls[0]
+        return self._of_producer(call.texts if call.is_batch else _with_key(call.texts, key), key, 1)
+
+    def _of_producer(self, texts: list[bytes], producer: str, number: int) -> Request:
+        return self._request(_numbered(texts, producer, number), {"producer_id": producer, "producer_seq": number})
+
+    def _request(self, texts: list[bytes], marks: Mapping[str, object]) -> Request:
         run = b"" if self._run is None else b',"run":%d' % self._run
-        return Request(b'{"events":[' + b",".join(texts) + b"]" + run + b"}", first.expected_seq, marks)
+        return Request(b'{"events":[' + b",".join(texts) + b"]" + run + b"}", self._calls[0].expected_seq, marks)
 
     def _take(self) -> list[Pending]:
         calls: list[Pending] = []

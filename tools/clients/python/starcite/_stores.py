@@ -24,7 +24,7 @@ def session_id(prefix: str, *names: str) -> str:
 
 
 def parse_time(text: str) -> datetime:
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+    return datetime.fromisoformat(text)
 
 
 @contextmanager

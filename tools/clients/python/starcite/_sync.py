@@ -7,14 +7,16 @@ import random
 import secrets
 import time
 from collections import OrderedDict, deque
-from collections.abc import Generator, Iterable, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from functools import partial
+from http.cookiejar import CookieJar
+from math import inf
 from os import PathLike
 from ssl import SSLContext
 from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Callable, Literal, cast
+from typing import Any, Literal, Unpack, cast
 from urllib.parse import quote
 from weakref import WeakKeyDictionary
 
@@ -22,10 +24,12 @@ import httpx
 
 from . import _core as core
 from . import types as t
-from ._background import Repeated, Signal, close, start
+from ._background import Repeated, Signal, close, finished, start
+from ._chunks import failure_of
 from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
 from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
 from ._joins import first_seq, prepend
+from ._keys import KEY_CONFLICTS, SEARCH_EVENTS, first_receipts, run_of, searched_type
 from ._local import Local, current_owner
 from ._nodes import Node, checked_urls
 from ._outbox import Outbox, PartEncoder, Pending, Pipe, Request, Segment, is_invalid
@@ -35,13 +39,10 @@ from ._tls import shared_tls
 from ._turns import ChatTurn, History
 from ._watchdog import Answer, watchdog_of
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
 #: The server's default and limit for the events of a page.
 PAGE_EVENTS_DEFAULT = 100
 PAGE_EVENTS_MAX = 1_000
-#: How many connections stay open for the next appends of runs.
+#: How many connections stay open for the next requests.
 IDLE_POOLS_MAX = 100
 #: How often an upload checks whether the server has responded early, or the connection has ended.
 UPLOAD_CHECK_SECONDS = 0.2
@@ -49,8 +50,12 @@ UPLOAD_CHECK_SECONDS = 0.2
 LINGER_SECONDS = 0.1
 #: How many segments of a stream can lack their acknowledgement. One is under way while the next one fills.
 SEGMENTS_MAX = 2
-#: How many interrupted runs a client remembers.
+#: How many cancelled resumable runs a client remembers.
 ABANDONED_RUNS_MAX = 1_000
+#: How long the end of a run may delay its cancellation. The end then continues in the background.
+CANCELLED_END_SECONDS = 2.0
+#: How a cancelled run ends.
+CANCELLED = {"status": "failed", "reason": "cancelled"}
 
 
 class Starcite:
@@ -89,7 +94,8 @@ class Starcite:
         self._watchdog = watchdog_of(self._urls, tls)
         self._connect = partial(_connect, tls, compression)
         self._pools = Local(current_owner, partial(_Pools, self._connect))
-        #: By session, the runs that were interrupted here and may still be active.
+        self._endings = Local(current_owner, _Endings)
+        #: By session, the resumable runs that were cancelled here and may still be active.
         self._abandoned: OrderedDict[str, int] = OrderedDict()
 
     def __enter__(self) -> Starcite:
@@ -100,6 +106,7 @@ class Starcite:
 
     def close(self) -> None:
         """Ends the connections. Those of another event loop end with that loop."""
+        self._endings.get().wait()
         self._is_closed = True
         self._pools.get().close()
 
@@ -111,14 +118,24 @@ class Starcite:
         """Creates a session, with a random id if none is given. An id in use fails with `session_exists`.
 
         The server deletes the session `ttl_seconds` after its last event, or at `expires_at` (RFC 3339). Only a service
-        may name an `owner`. `creator_principal` applies only without authentication."""
+        may name an `owner`, and `None` is an error. `creator_principal` applies only without authentication."""
         return self._create(id, fields)
 
-    def open(self, id: str, **fields: Unpack[t.SessionInput]) -> Session:
-        """Creates a session unless it exists, with the options of `create`."""
-        return self._create(id, fields, may_exist=True)
+    def open(self, id: str, *, accepted_owners: Sequence[t.Owner] = (), **fields: Unpack[t.SessionInput]) -> Session:
+        """Creates a session unless it exists, with the options of `create`.
 
-    def _create(self, id: str | None, fields: Mapping[str, Any], may_exist: bool = False) -> Session:
+        With `owner` and a token, it raises `wrong_owner` if the session belongs neither to that owner nor to one of
+        `accepted_owners`."""
+        return self._create(id, fields, may_exist=True, accepted_owners=accepted_owners)
+
+    def _create(
+        self,
+        id: str | None,
+        fields: Mapping[str, Any],
+        may_exist: bool = False,
+        accepted_owners: Sequence[t.Owner] = (),
+    ) -> Session:
+        core.check_owners(fields, accepted_owners)
         # A generated id is unique, so a session with it was created by an attempt whose response was lost.
         may_exist = may_exist or id is None
         session = self.session(id or "ses_" + secrets.token_urlsafe(12))
@@ -135,6 +152,9 @@ class Starcite:
         except StarciteError as error:
             if not may_exist or error.code != "session_exists":
                 raise
+            # A client without a token has no users to keep apart.
+            if "owner" in fields and self._has_token:
+                session._get_owned(fields["owner"], accepted_owners)
             # The server may still copy the events of a fork.
             while "fork" in fields:
                 made = session.get()
@@ -155,10 +175,12 @@ class Starcite:
         `metadata`, `owner` and `forked_from` are filters, and an unusable value such as `None` is an error. `archived`
         selects hidden sessions. `include` adds the newest event of each session."""
         wanted = core.list_parameters(metadata, filters)
+        # A server of 0.3.0 ignores this filter.
+        owner = filters.get("owner")
         while limit is None or limit > 0:
             wanted["limit"] = str(min(limit or 100, 100))
             page = self._request("GET", session_path(), query=wanted)
-            sessions = [session for session in page["sessions"] if core.is_owned(session, filters.get("owner"))]
+            sessions = [session for session in page["sessions"] if not owner or core.is_owned(session, owner)]
             yield from sessions
             if page["next_cursor"] is None:
                 return
@@ -221,7 +243,11 @@ class Starcite:
     def issue_token(self, **wanted: Unpack[t.TokenRequest]) -> t.IssuedToken:
         """Issues a token for a user or an agent, which lasts `ttl_seconds`, by default 600.
 
-        A user's token reaches the user's sessions and those of `owner_principal_ids`, or exactly `session_ids`."""
+        A user's token reaches the user's sessions and those of `owner_principal_ids`, or exactly `session_ids`.
+        `None` or an empty list for `session_ids` is an error."""
+        if "session_ids" in wanted and not wanted["session_ids"]:
+            text = "`session_ids` must be a list of at least one id, or be left out"
+            raise StarciteError("POST /v1/auth/issue", "invalid_issue_request", text)
         return cast(t.IssuedToken, self._request("POST", "/v1/auth/issue", wanted))
 
     def _ask_token(self, request: str, tries: core.Tries) -> str | None:
@@ -295,7 +321,7 @@ class Starcite:
             if upload is not None:
                 headers["content-type"] = "application/x-ndjson"
             try:
-                with pools.borrow(is_for_run, upload is not None) as http:
+                with pools.borrow(is_for_run) as http:
                     sent = content if upload is None else upload(partial(pools.has_input, http, node))
                     traced = {"trace": partial(self._trace, node, http)} if is_traced else None
                     url = node.url + path
@@ -304,6 +330,8 @@ class Starcite:
                             method, url, content=sent, params=query, headers=headers, timeout=timeout, extensions=traced
                         )
                         wait.feed()
+                    # An upload may get this connection next.
+                    pools.add_connection(http, node, response.extensions["network_stream"])
             except httpx.TransportError as broken:
                 error = core.lost(f"{method} {path}", broken)
             else:
@@ -416,48 +444,50 @@ def _connect(tls: Local[SSLContext], compression: bool) -> httpx.Client:
 
 
 class _Pools:
-    """The connections of one process or event loop."""
+    """The connections of one process or event loop. Each request has a pool of httpx to itself, with at most one
+    connection for each node.
+
+    A shared pool scans all its connections for each waiting request. It also keeps the connection or the slot of a
+    request for good if that is cancelled at the wrong moment."""
 
     def __init__(self, connect: Callable[[], httpx.Client]) -> None:
-        self._connect, self._main = connect, connect()
-        #: The main pool, unless a run is appending through it. Batches use it first, for its warm connection.
-        self._idle_main = deque([self._main])
-        #: The other pools that no run is using. An upload must know its connection, and these have one for each node.
+        self._connect, self._is_closed = connect, False
+        #: A load balancer may choose the node by a cookie.
+        self._cookies = CookieJar()
+        #: The pools that no request is using. The last one has the warmest connection.
         self._idle: deque[httpx.Client] = deque()
-        #: The network streams of each such pool.
+        self._busy: set[httpx.Client] = set()
+        #: The network streams of each pool.
         self._connections: WeakKeyDictionary[httpx.Client, dict[Node, Any]] = WeakKeyDictionary()
 
     @contextmanager
-    def borrow(self, is_for_run: bool, is_upload: bool) -> Generator[httpx.Client, None, None]:
-        """The pool for one request. Runs that append at the same time get one each: a pool of httpx scans all its
-        connections for each waiting request, and assigns the same idle one to all of them."""
-        if self._main.is_closed:
-            # The application's own cleanup can follow that of the pools.
-            with self._connect() as http:
+    def borrow(self, is_for_run: bool) -> Generator[httpx.Client, None, None]:
+        """The pool for one request. The appends of runs wait for no other request."""
+        turn: Any = nullcontext()
+        with turn:
+            try:
+                http = self._idle.pop()
+            except IndexError:
+                http = self._connect()
+                http.cookies = self._cookies
+            self._busy.add(http)
+            is_reusable = False
+            try:
                 yield http
+                is_reusable = True
+            finally:
+                self._busy.discard(http)
+                self._take_back(http, is_reusable)
+
+    def _take_back(self, http: httpx.Client, is_reusable: bool) -> None:
+        # The application's own cleanup can follow that of the pools.
+        if self._is_closed or not is_reusable:
+            http.close()
             return
-        if not is_for_run:
-            yield self._main
-            return
-        try:
-            http = (self._idle if is_upload else self._idle_main or self._idle).pop()
-        except IndexError:
-            http = self._connect()
-            # A load balancer may choose the node by a cookie.
-            http.cookies = self._main.cookies.jar
-        try:
-            yield http
-        finally:
-            if http is self._main:
-                self._idle_main.append(http)
-            elif self._main.is_closed:
-                http.close()
-            else:
-                # An answer's next upload follows at once, and takes the same connection.
-                (self._idle.append if is_upload else self._idle.appendleft)(http)
-                if len(self._idle) > IDLE_POOLS_MAX:
-                    with suppress(IndexError):
-                        self._idle.popleft().close()
+        self._idle.append(http)
+        if len(self._idle) > IDLE_POOLS_MAX:
+            with suppress(IndexError):
+                self._idle.popleft().close()
 
     def add_connection(self, http: httpx.Client, node: Node, stream: object) -> None:
         self._connections.setdefault(http, {})[node] = stream
@@ -468,10 +498,39 @@ class _Pools:
         return stream is not None and bool(stream.get_extra_info("is_readable"))
 
     def close(self) -> None:
-        self._main.close()
+        self._is_closed = True
+        for http in self._busy.copy():
+            http.close()
         with suppress(IndexError):
             while True:
                 self._idle.pop().close()
+
+
+class _Endings:
+    """Ends cancelled runs in the background, where a further cancellation does not reach them."""
+
+    def __init__(self) -> None:
+        #: The session of each task or thread.
+        self._sessions: dict[Any, str] = {}
+
+    def add(self, session: str, end: Callable[[], Any]) -> None:
+        self.start(session, end)
+        self.wait(session)
+
+    def start(self, session: str, end: Callable[[], Any]) -> None:
+        def try_to_end() -> None:
+            # The run then lapses as `lost`, and the caller gets its cancellation.
+            with suppress(Exception):
+                end()
+
+        self._sessions[start(try_to_end)] = session
+
+    def wait(self, session: str | None = None) -> None:
+        """Gives the runs of one session, or of all, a short time to end."""
+        awaited = [task for task, id in self._sessions.copy().items() if session in (None, id)]
+        finished(awaited, CANCELLED_END_SECONDS)
+        for task in finished([*self._sessions], 0):
+            self._sessions.pop(task, None)
 
 
 class _Lease:
@@ -609,10 +668,9 @@ class _Writer:
         pipes: Iterable[Pipe] = (),
     ) -> Pending:
         """Takes an event."""
-        key = event.get("idempotency_key", key)
-        # With a token the server recognizes producers alone.
-        producer = key if self._client._has_token else None
-        return self._enqueue(Pending([event], key=key, producer=producer, expected_seq=expected_seq, pipes=pipes))
+        members = dict(event)
+        key = members.pop("idempotency_key", key)
+        return self._enqueue(Pending([members], key=key, expected_seq=expected_seq, pipes=pipes))
 
     def begin_stream(self, type: str, fields: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], Pending]:
         """Returns a function that takes a payload. The parts of a segment share one result, which follows its end."""
@@ -644,7 +702,7 @@ class _Writer:
             if others := sorted(event.keys() - known):
                 text = f"in `events[{place}]`, `{others[0]}` is not a member of an event in a batch"
                 raise StarciteError(f"POST {session_path(self._session, 'append')}", "invalid_event", text)
-        return self._enqueue(Pending(batch, producer=key, expected_seq=expected_seq))
+        return self._enqueue(Pending(batch, key=key, is_batch=True, expected_seq=expected_seq))
 
     def _enqueue(self, pending: Pending) -> Pending:
         outbox = self._outboxes.get()
@@ -666,7 +724,7 @@ class _Writer:
                     if not call.texts:
                         outbox.stored([])
                         continue
-                answer = self._post(outbox.batch())
+                answer = self._post_call(outbox, call)
                 receipts, stops = answer["events"], answer.get("stop", False)
             except BaseException as error:
                 # Also where the process is being ended: others wait for these events.
@@ -742,6 +800,70 @@ class _Writer:
         finally:
             self._is_probing = False
 
+    def _post_call(self, outbox: Outbox, call: Pending) -> Any:
+        """The server's response, or the first receipts if another run has stored the call's key."""
+        if (key := call.key) is None:
+            return self._post(outbox.batch())
+        if (call.is_batch or self._client._has_token) and (older := self._find_as_producer(call, key)):
+            if run_of(older) == self._run:
+                return self._post(outbox.batch_as_producer(key))
+            return self._first_receipts(call, key, older)
+        try:
+            return self._post(outbox.batch())
+        except StarciteError as error:
+            if error.code not in KEY_CONFLICTS:
+                raise
+            stored = self._search(call, {"idempotency_key": key}, inf)
+            if stored is None or run_of(stored) == self._run:
+                raise
+        return self._first_receipts(call, key, stored)
+
+    def _find_as_producer(self, call: Pending, key: str) -> t.Event | None:
+        """Version 0.7.0 sent these keys as producers, so the server does not know them as keys."""
+        found = self._search(call, {"producer_id": key, "producer_seq": 1}, SEARCH_EVENTS + len(call.texts) - 1)
+        if found is None:
+            return None
+        # A fork inherits events, but no keys.
+        record = self._client._request("GET", session_path(self._session))
+        return found if found["seq"] > record.get("forked_from", {"seq": 0})["seq"] else None
+
+    def _search(self, call: Pending, marks: Mapping[str, object], count: float) -> t.Event | None:
+        """The newest event with these members, among the last `count` of the type of the call's first event."""
+        place = parameters(last=SEARCH_EVENTS)
+        while call.texts and count > 0:
+            try:
+                page = self._read(parameters(searched_type(call.texts)) | place)
+            except StarciteError as error:
+                if core.is_unavailable(error):
+                    raise
+                # A token may lack the right to read. The append reports any other cause.
+                break
+            found: list[t.Event] = [event for event in page["events"] if marks.items() <= event.items()]
+            if found:
+                return found[-1]
+            if page["previous_cursor"] is None:
+                break
+            place, count = parameters(before=page["previous_cursor"], limit=SEARCH_EVENTS), count - SEARCH_EVENTS
+        return None
+
+    def _first_receipts(self, call: Pending, key: str, first: t.Event) -> Any:
+        """A response with the receipts of the append that begins with `first`, if it has the same content."""
+        stored = [first]
+        # One more event shows whether the stored batch is longer.
+        while True:
+            page = self._read(parameters(cursor=stored[-1]["seq"], limit=len(call.texts) + 1 - len(stored)))
+            stored += page["events"]
+            if page["next_cursor"] is None or len(stored) > len(call.texts):
+                break
+        own = [event for event in stored if event is first or event.get("producer_id") == key]
+        if (receipts := first_receipts(call.texts, own, page["last_seq"])) is None:
+            text = f"the key {key!r} was already used with different content, at seq {first['seq']}"
+            raise StarciteError(f"POST {session_path(self._session, 'append')}", "idempotency_conflict", text, 409)
+        return {"events": receipts}
+
+    def _read(self, query: dict[str, str]) -> t.EventPage:
+        return cast(t.EventPage, self._client._request("GET", session_path(self._session, "events"), query=query))
+
     def _post(self, request: Request) -> Any:
         path = session_path(self._session, "append")
         try:
@@ -750,9 +872,8 @@ class _Writer:
             if error.code != "expected_seq_conflict" or not error.may_be_done:
                 raise
             # An earlier attempt may be what has moved the session on.
-            query = parameters(cursor=request.expected_seq, limit=1)
             try:
-                page = self._client._request("GET", session_path(self._session, "events"), query=query)
+                page = self._read(parameters(cursor=request.expected_seq, limit=1))
             except StarciteError as unread:
                 raise error from unread
             if not any(request.begins_with(event) for event in page["events"]):
@@ -779,6 +900,15 @@ class Session:
         """Reads the session's record."""
         record: t.Session = self._ask("GET")
         self._life_seen = record["created_at"]
+        return record
+
+    def _get_owned(self, owner: t.Owner, accepted: Sequence[t.Owner]) -> t.Session:
+        """The same, but refuses the session of another owner."""
+        record = self.get()
+        if not core.is_owned(record, owner, *accepted):
+            # The message may reach the user, so it does not name the real owner.
+            text = f"the session {self.id!r} does not belong to {owner['type']}:{owner['id']}"
+            raise StarciteError(f"GET {session_path(self.id)}", "wrong_owner", text, 403)
         return record
 
     def _get_life(self, created_at: str | None) -> t.Session:
@@ -820,12 +950,13 @@ class Session:
         return cast(t.Deleted, self._ask("DELETE", query=wanted))
 
     def redact(
-        self, first: int, last: int | None = None, *, forks: bool = False, created_at: str | None = None
+        self, first: int, last: int | None = None, *, forks: bool = True, created_at: str | None = None
     ) -> t.Redactions:
-        """Erases the content of the events `first` to `last`, and returns the session's receipt."""
+        """Erases the content of the events `first` to `last`, and returns the session's receipt. With `forks`, it
+        also erases them in all forks that have them."""
         # A retry must not reach a later session with the same id.
         created_at = created_at or (self.get())["created_at"]
-        wanted = parameters(created_at=created_at, forks="true" if forks else None)
+        wanted = parameters(created_at=created_at, forks="false" if forks is False else "true")
         body = {"from": first, "to": first if last is None else last}
         return cast(t.Redactions, self._ask("POST", "redact", body=body, query=wanted))
 
@@ -846,8 +977,8 @@ class Session:
         expected_seq: int | None = None,
         **fields: Unpack[t.EventInput],
     ) -> t.Receipt:
-        """Appends an event exactly once. The session stores one event for each `key`, from any client. `expected_seq`
-        is the `last_seq` that the session must have.
+        """Appends an event exactly once. The session stores one event for each `key`, from any client and in any
+        run. `expected_seq` is the `last_seq` that the session must have.
 
         With a token, the server refuses any `actor` but the token's principal. `metadata`, `refs` and `source` are for
         your application."""
@@ -947,9 +1078,12 @@ class Session:
         """Returns a model's history: up to `last` questions and answers, or all with `None`, oldest first. The list
         begins and ends with a question, unless it is empty.
 
-        A question is the `text` of an event of `question_type`. An answer is the text at the path `join` in all of a
-        run's events of `answer_type`, whatever was stored between them. It stands where its run started, or after a
-        question that the run stored before its first token. Blank answers are omitted."""
+        A question is the `text` of an event of `question_type`. An answer is the text in all of a run's events of
+        `answer_type`, whatever was stored between them. It stands where its run started, or after a question that the
+        run stored before its first token. Blank answers are omitted.
+
+        `join` is the path of the text in parts of your own form. The chunks of common providers need none. An answer
+        in which no text is found raises `invalid_event`."""
         history = History(self.id, last, question_type, answer_type, join)
         shown = parameters([question_type, answer_type, "run.started"], join=join, created_at=created_at)
         # A question and its answer usually take three events.
@@ -1015,12 +1149,13 @@ class Session:
         finally:
             events.close()
 
-    def run(self, worker: str | None = None, **fields: Unpack[t.RunInput]) -> Run:
+    def run(self, worker: str | None = None, *, resumable: bool = False, **fields: Unpack[t.RunInput]) -> Run:
         """Returns a context manager that starts, renews and ends a run. `worker` is a name for readers.
 
         `takeover` ends an active run, instead of failing with `run_active`. After a crash, the run is `lost` within
-        `ttl_seconds`, by default 30, and the server appends the payload `on_lost`."""
-        return Run(self, {**fields, "worker": worker})
+        `ttl_seconds`, by default 30, and the server appends the payload `on_lost`. A `resumable` run is left in the
+        same way after a cancellation, so that another worker resumes it."""
+        return Run(self, {**fields, "worker": worker}, resumable)
 
     def answer(
         self,
@@ -1093,15 +1228,16 @@ class Session:
 
 
 class Run:
-    """An answer that is being written. It ends with its with-statement: `done`, `failed` if that raises or times
-    out, or `stopped` if a reader has asked for it. After Ctrl+C or another cancellation, it ends as `lost`."""
+    """An answer that is being written. It ends with its with-statement: `done`, `failed` if that raises, or `stopped`
+    if a reader has asked for it. A timeout, Ctrl+C or any other cancellation ends it as `failed` with the reason
+    `cancelled`, unless it is `resumable`."""
 
-    def __init__(self, session: Session, fields: Mapping[str, Any]) -> None:
-        self._session, self._fields = session, fields
+    def __init__(self, session: Session, fields: Mapping[str, Any], is_resumable: bool) -> None:
+        self._session, self._fields, self._is_resumable = session, fields, is_resumable
 
     def __enter__(self) -> Run:
-        begin: Callable[[], Any] = self._begin
-        begun = begin()
+        self._endings = self._session._client._endings.get()
+        begun = self._begin()
         self.id: int = begun["run"]
         self._owner = current_owner()
         self._writer = _Writer(self._session._client, self._session.id, self.id)
@@ -1111,52 +1247,77 @@ class Run:
         return self
 
     def __exit__(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> bool:
-        if self._owner != current_owner():
-            # A forked child leaves the run to its parent.
+        # A forked child leaves the run to its parent.
+        if self._owner != current_owner() or not self._is_active:
             return False
-        self._renewing.close()
-        self._is_active = False
+        if core.is_stop(error):
+            error = None
+        if error is not None and not isinstance(error, Exception):
+            self._leave()
+            self._endings.wait(self._session.id)
+            return False
+
+        self._deactivate()
+        end = partial(self._end, has_failed=error is not None)
         try:
-            if error is None or isinstance(error, Exception):
-                return self._end(None if isinstance(error, RunStopped) else error)
+            end()
+        except StarciteError:
+            # What the block raised says more.
+            if error is None:
+                raise
         except BaseException as interruption:
             if not isinstance(interruption, Exception):
-                self._abandon(interruption)
+                self._endings.add(self._session.id, end)
             raise
-        self._abandon(error)
-        return False
+        return error is None
 
     def _begin(self) -> Any:
+        session = self._session
+        self._endings.wait(session.id)
         # The key lets the server recognize a repetition.
         wanted = {"idempotency_key": secrets.token_urlsafe(12), **self._fields}
-        if (abandoned := self._session._client._abandoned.pop(self._session.id, None)) is not None:
+        if (abandoned := session._client._abandoned.pop(session.id, None)) is not None:
             try:
                 # The renewal ensures that the takeover ends this run, and not that of another worker.
-                self._session._ask("POST", "runs", abandoned, "renew")
+                session._ask("POST", "runs", abandoned, "renew")
                 wanted["takeover"] = True
             except StarciteError as error:
                 if core.is_unavailable(error):
                     raise
-        return self._session._ask("POST", "runs", body=wanted)
+        try:
+            return session._ask("POST", "runs", body=wanted)
+        except BaseException as error:
+            if not isinstance(error, Exception) and not self._is_resumable:
+                self._endings.add(session.id, partial(self._end_unseen, wanted))
+            raise
 
-    def _abandon(self, error: BaseException) -> None:
-        """Leaves the run active, since the process may be ending. It is then lost, and another worker resumes it."""
+    def _end_unseen(self, wanted: Mapping[str, Any]) -> None:
+        """Ends the run that a cancelled request may have started. A repetition finds it, and replaces no other run."""
+        repeated, tries = {**wanted, "takeover": None}, core.Tries(CANCELLED_END_SECONDS)
+        begun = self._session._ask("POST", "runs", body=repeated, tries=tries)
+        self._session._ask("POST", "runs", begun["run"], "end", body=CANCELLED)
+
+    def _deactivate(self) -> None:
+        self._renewing.close()
+        self._is_active = False
+
+    def _leave(self) -> None:
+        """Ends a cancelled run, or leaves a resumable one to be lost. Nobody resumes what a reader has stopped."""
+        self._deactivate()
+        if self.is_stopped or not self._is_resumable:
+            self._endings.start(self._session.id, partial(self._end, is_cancelled=True))
+            return
         abandoned = self._session._client._abandoned
         abandoned[self._session.id] = self.id
         if len(abandoned) > ABANDONED_RUNS_MAX:
             abandoned.popitem(last=False)
 
-    def _end(self, error: BaseException | None) -> bool:
-        """Returns whether the with-statement ends without an error."""
+    def _end(self, has_failed: bool = False, is_cancelled: bool = False) -> None:
         self._writer.flush()
-        status = "failed" if error else "stopped" if self.is_stopped else "done"
-        try:
-            self._session._ask("POST", "runs", self.id, "end", body={"status": status})
-        except StarciteError:
-            # What the block raised says more.
-            if error is None:
-                raise
-        return error is None
+        body = {"status": "failed" if has_failed else "stopped" if self.is_stopped else "done"}
+        if is_cancelled and not self.is_stopped:
+            body = CANCELLED
+        self._session._ask("POST", "runs", self.id, "end", body=body)
 
     @property
     def is_stopped(self) -> bool:
@@ -1188,12 +1349,14 @@ class Run:
         `{"text": ...}`. A part can also be a payload, or an object of the `openai` or `anthropic` package. Empty parts
         are skipped.
 
-        If a part cannot be stored, `pipe` raises its error and sends no later part."""
+        If a part cannot be stored, `pipe` raises its error and sends no later part. After a part whose `type` is
+        `error` or `response.failed`, it raises `model_failed`."""
         # A thread needs a watcher only here, because uploads and lingering batches report a stop late.
         if self._watching is None and self._session._client._streams_uploads is not False:
             self._watching = start(self._watch)
         parts, writer = Parts(), self._writer
         sent: deque[Pending] = deque()
+        failure = None
         try:
             put = writer.begin_stream(type, fields)
             for part in stream:
@@ -1203,13 +1366,15 @@ class Run:
                 pending = put(payload)
                 if not sent or sent[-1] is not pending:
                     sent.append(pending)
-                if writer.is_stopped:
+                if writer.is_stopped or (failure := failure_of(payload)) is not None:
                     break
                 while len(sent) > SEGMENTS_MAX or (len(sent) > 1 and sent[0].done()):
                     self._stored(sent.popleft())
             writer.end_segment()
             while sent:
                 self._stored(sent.popleft())
+            if failure is not None:
+                raise StarciteError("pipe()", "model_failed", f"the model has failed: {failure}")
         except BaseException:
             writer.end_segment()
             # A model would go on writing.

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Literal, NamedTuple, TypedDict
 
+from ._chunks import answer_text
 from ._core import StarciteError, is_run_event, session_path
-from ._joins import first_seq, text_at
+from ._joins import first_seq
 from ._text import from_utf16, utf16
 from .types import Event
 
@@ -23,6 +24,8 @@ class _PlacedTurn(NamedTuple):
     #: An answer can have the seq of a question, and then follows it.
     is_answer: bool
     content: object
+    #: The first part of an answer in which no text was found.
+    unknown_seq: int | None = None
 
 
 class _OpenAnswer:
@@ -34,6 +37,8 @@ class _OpenAnswer:
         self.first_seq = 0
         #: The seq of the last question that the answer's own run stored before that token.
         self.question_seq: int | None = None
+        #: The seq of the oldest part of an unknown form.
+        self.unknown_seq: int | None = None
 
 
 class History:
@@ -91,11 +96,14 @@ class History:
             answer.question_seq = event["seq"]
 
     def _add_token(self, event: Event, run: int | None) -> None:
-        text = text_at(event, self._join)
-        if not text:
+        text = answer_text(event["payload"], self._join)
+        if text == "":
             return
         answer = self._open.setdefault(run, _OpenAnswer())
-        answer.texts_newest_first.append(text)
+        if text is None:
+            answer.unknown_seq = first_seq(event)
+        else:
+            answer.texts_newest_first.append(text)
         answer.first_seq = first_seq(event)
         answer.question_seq = None
 
@@ -107,6 +115,8 @@ class History:
         seq = answer.first_seq if started_seq is None else answer.question_seq or started_seq
         if text.strip():
             self._turns.append(_PlacedTurn(seq, is_answer=True, content=text))
+        elif answer.unknown_seq is not None:
+            self._turns.append(_PlacedTurn(seq, is_answer=True, content=None, unknown_seq=answer.unknown_seq))
 
     def _until_last_question(self) -> list[_PlacedTurn]:
         turns = sorted(self._turns, key=lambda turn: (turn.seq, turn.is_answer))
@@ -117,5 +127,7 @@ class History:
     def _checked(self, turn: _PlacedTurn) -> ChatTurn:
         if not isinstance(turn.content, str):
             text = f"the question at seq {turn.seq} has no string in `payload.text`"
+            if turn.is_answer:
+                text = f"the answer at seq {turn.unknown_seq} has no text at `{self._join}`: name its path in `join`"
             raise StarciteError(f"GET {session_path(self._session_id, 'events')}", "invalid_event", text)
         return {"role": "assistant" if turn.is_answer else "user", "content": turn.content}

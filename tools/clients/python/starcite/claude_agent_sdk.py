@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakValueDictionary
@@ -24,7 +24,7 @@ from claude_agent_sdk import (
 from . import types as t
 from ._async import PAGE_EVENTS_MAX, AsyncSession, AsyncStarcite
 from ._local import async_current_owner
-from ._owners import AsyncOwnerOption, async_owner_of
+from ._owners import AsyncOwnerOption, Ownership
 from ._parts import PART_CHARACTERS, is_too_deep, parts_of
 from ._stores import GONE, HANDLES_MAX, batches, ignoring, parse_time, session_id
 from ._ttl import Ttl
@@ -35,7 +35,8 @@ ENTRY, PART = "claude.entry", "claude.part"
 class StarciteSessionStore(SessionStore):
     """Keeps each transcript in a session whose id begins with `prefix`.
 
-    The server deletes a transcript `ttl_seconds` after its last entry. An `owner` function gets its key."""
+    The server deletes a transcript `ttl_seconds` after its last entry. An `owner` function gets its key. The store
+    uses only the sessions of `owner` and `accepted_owners`."""
 
     def __init__(
         self,
@@ -43,12 +44,13 @@ class StarciteSessionStore(SessionStore):
         *,
         prefix: str = "claude",
         ttl_seconds: int | None = None,
-        owner: AsyncOwnerOption[SessionKey] = None,
+        owner: AsyncOwnerOption[SessionKey] = ...,
+        accepted_owners: Sequence[t.Owner] = (),
     ) -> None:
         if not isinstance(starcite, AsyncStarcite):
             raise TypeError(f"StarciteSessionStore needs an AsyncStarcite, not {type(starcite).__name__}")
         self._starcite, self._prefix, self._ttl = starcite, prefix, Ttl(ttl_seconds)
-        self._owner = owner
+        self._ownership = Ownership(starcite, owner, accepted_owners)
         self._handle = lru_cache(HANDLES_MAX)(starcite.session)
         #: By process, event loop and session. A lock exists only while a call uses it.
         self._locks: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
@@ -65,20 +67,27 @@ class StarciteSessionStore(SessionStore):
         requests = [*batches(event for entry in entries for event in _events(entry))]
         # Without the lock, a later call could overtake one that is creating the session.
         lock = self._locks.setdefault((async_current_owner(), session.id), asyncio.Lock())
-        async with lock, self._ttl.async_applying(session):
-            with ignoring("session_not_found"):
+        async with lock:
+            may_exist = await self._ownership.async_check(session, key)
+            async with self._ttl.async_applying(session):
+                with ignoring("session_not_found"):
+                    if may_exist:
+                        for batch in requests:
+                            await session.append_batch(batch)
+                        return
+                await self._create(key)
                 for batch in requests:
                     await session.append_batch(batch)
-                return
-            metadata = {**key, "store": self._prefix, "transcript": "subagent" if key.get("subpath") else "main"}
-            owner = await async_owner_of(self._owner, key)
-            await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl.seconds, owner=owner)
-            for batch in requests:
-                await session.append_batch(batch)
+
+    async def _create(self, key: SessionKey) -> None:
+        metadata = {**key, "store": self._prefix, "transcript": "subagent" if key.get("subpath") else "main"}
+        fields = await self._ownership.async_fields(key) | {"metadata": metadata, "ttl_seconds": self._ttl.seconds}
+        await self._starcite.open(self.session(key).id, accepted_owners=self._ownership.accepted, **fields)
 
     async def load(self, key: SessionKey) -> list[SessionStoreEntry] | None:
         with ignoring(*GONE):
-            return await _last_copies(_entries(self.session(key))) or None
+            if await self._ownership.async_check(self.session(key), key):
+                return await _last_copies(_entries(self.session(key))) or None
         return None
 
     async def list_sessions(self, project_key: str) -> list[SessionStoreListEntry]:
@@ -97,18 +106,20 @@ class StarciteSessionStore(SessionStore):
         return [subkey["subpath"] async for subkey, _ in found]
 
     async def delete(self, key: SessionKey) -> None:
+        may_exist = await self._ownership.async_check(self.session(key), key)
         # The main transcript goes last, so that an interrupted deletion stays visible.
         subpaths = [] if key.get("subpath") else await self.list_subkeys(key)
         keys: list[SessionKey] = [{**key, "subpath": subpath} for subpath in subpaths]
-        for one in [*keys, key]:
+        for one in [*keys, key] if may_exist else keys:
             with ignoring("session_not_found"):
                 await self.session(one).delete()
 
     async def _list(self, **metadata: str) -> AsyncIterator[tuple[SessionKey, t.Session]]:
-        async for record in self._starcite.list(metadata={"store": self._prefix, **metadata}, archived="all"):
+        wanted = {"store": self._prefix, **metadata}
+        async for record in self._starcite.list(metadata=wanted, archived="all", **self._ownership.filter):
             key = cast(SessionKey, record["metadata"])
             # A fork of a session inherits the metadata, but is no transcript.
-            if record["id"] == self.session(key).id:
+            if record["id"] == self.session(key).id and await self._ownership.async_accepts(record, key):
                 yield key, record
 
 

@@ -10,13 +10,13 @@ import builtins
 import heapq
 import zlib
 from base64 import b64decode, b64encode
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from contextvars import copy_context
 from functools import lru_cache, partial
 from itertools import islice
-from typing import Any, Callable, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import (
@@ -37,11 +37,11 @@ from ._channel_versions import next_version, with_plain_versions
 from ._checkpoints import CHECKPOINT, VALUES, WRITES, Append, CheckpointReader, value_seqs
 from ._core import StarciteError, session_path
 from ._local import Local, async_current_owner
-from ._owners import OwnerOption, owner_of
+from ._owners import OwnerOption, Ownership
 from ._stores import GONE, HANDLES_MAX, ignoring, session_id
 from ._sync import Session, Starcite
 from ._ttl import Ttl
-from .types import BatchEvent, Event, SessionInput
+from .types import BatchEvent, Event, Owner, SessionInput
 
 PUT_ATTEMPTS_MAX = 5
 #: The server compresses smaller values better, together with their neighbors.
@@ -77,7 +77,7 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
     whole thread. The server deletes a session `ttl_seconds` after its last event.
 
     With `compress`, values take less space, and the client of version 0.3.0 cannot read them. An `owner` function
-    gets the `thread_id`, and may block."""
+    gets the `thread_id`, and may block. The saver uses only the sessions of `owner` and `accepted_owners`."""
 
     def __init__(
         self,
@@ -87,17 +87,20 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
         ttl_seconds: int | None = None,
         serde: SerializerProtocol | None = None,
         compress: bool = False,
-        owner: OwnerOption[str] = None,
+        owner: OwnerOption[str] = ...,
+        accepted_owners: Sequence[Owner] = (),
     ) -> None:
         if not isinstance(starcite, Starcite):
             raise TypeError(f"StarciteSaver needs a Starcite, also for async graphs, not {type(starcite).__name__}")
         super().__init__(serde=serde)
         self._starcite, self._prefix, self._ttl, self._compress = starcite, prefix, Ttl(ttl_seconds), compress
-        self._owner = owner
+        self._ownership: Ownership[str] = Ownership(starcite, owner, accepted_owners)
         self._handle = lru_cache(HANDLES_MAX)(starcite.session)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         namespace = _Namespace.of(config)
+        if not self._check(namespace):
+            return None
         reader = CheckpointReader(self._session(namespace))
         # The thread may be deleted between two requests.
         with ignoring(*GONE):
@@ -117,7 +120,7 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
         thread_id, checkpoint_ns, only_id = map(wanted.get, ("thread_id", "checkpoint_ns", "checkpoint_id"))
         before_id = before and get_checkpoint_id(before)
         if thread_id is not None and checkpoint_ns is not None:
-            namespaces = [_Namespace(str(thread_id), checkpoint_ns)]
+            namespaces = [one for one in [_Namespace(str(thread_id), checkpoint_ns)] if self._check(one)]
         else:
             namespaces = [one for one in self._namespaces(thread_id) if checkpoint_ns in (None, one.checkpoint_ns)]
 
@@ -165,14 +168,17 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
             target = source._replace(thread_id=str(target_thread_id))
             fields = {**self._fields(target), "fork": {"session": self._session(source).id}}
             with ignoring("session_not_found"):
-                self._starcite._create(self._session(target).id, fields, may_exist=True)
+                self._starcite._create(self._session(target).id, fields, True, self._ownership.accepted)
 
     def get_delta_channel_history(
         self, *, config: RunnableConfig, channels: Sequence[str]
     ) -> Mapping[str, DeltaChannelHistory]:
         # The inherited method would search the session again for each ancestor.
         histories: dict[str, Any] = {channel: {"writes": []} for channel in channels}
-        reader, unseeded = CheckpointReader(self._session(_Namespace.of(config))), set(channels)
+        namespace = _Namespace.of(config)
+        if not self._check(namespace):
+            return histories
+        reader, unseeded = CheckpointReader(self._session(namespace)), set(channels)
         checkpoint = reader.find(get_checkpoint_id(config)) if channels else None
         while unseeded and checkpoint and (parent_id := checkpoint["payload"]["parent_id"]):
             if checkpoint := reader.find(parent_id):
@@ -302,11 +308,15 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
         session = self._session(namespace)
         for _ in range(PUT_ATTEMPTS_MAX):
             with ignoring(*GONE):
-                if attempt(session):
+                if self._check(namespace) and attempt(session):
                     return
-            self._starcite.open(session.id, **self._fields(namespace))
+            self._starcite.open(session.id, accepted_owners=self._ownership.accepted, **self._fields(namespace))
         text = f"the session was deleted during each of {PUT_ATTEMPTS_MAX} attempts to store a step"
         raise StarciteError(f"POST {session_path(session.id, 'append')}", "session_not_found", text, 404)
+
+    def _check(self, namespace: _Namespace) -> bool:
+        """Refuses another owner's thread. Returns false if it has found no session."""
+        return self._ownership.check(self._session(namespace), namespace.thread_id)
 
     def _session(self, namespace: _Namespace) -> Session:
         names = namespace if namespace.checkpoint_ns else [namespace.thread_id]
@@ -316,15 +326,21 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
         return {
             "metadata": {"store": self._prefix, **namespace._asdict()},
             "ttl_seconds": self._ttl.seconds,
-            "owner": owner_of(self._owner, namespace.thread_id),
+            **self._ownership.fields(namespace.thread_id),
         }
 
     def _namespaces(self, thread_id: object) -> builtins.list[_Namespace]:
         """Those of a thread, or of all threads. The top graph is last: an interrupted copy does not look whole."""
-        wanted = {} if thread_id is None else {"thread_id": str(thread_id)}
-        found = set() if thread_id is None else {_Namespace(str(thread_id), "")}
-        for record in self._starcite.list(metadata={"store": self._prefix, **wanted}, archived="all"):
-            found.add(_Namespace.of({"configurable": record["metadata"]}))
+        wanted, found = {"store": self._prefix}, set()
+        if thread_id is not None:
+            wanted["thread_id"] = str(thread_id)
+            if self._check(top := _Namespace(str(thread_id), "")):
+                found.add(top)
+        for record in self._starcite.list(metadata=wanted, archived="all", **self._ownership.filter):
+            namespace = _Namespace.of({"configurable": record["metadata"]})
+            # A fork of a session inherits the metadata, but is no namespace.
+            if record["id"] == self._session(namespace).id and self._ownership.accepts(record, namespace.thread_id):
+                found.add(namespace)
         return sorted(found, reverse=True)
 
     def _tuple(self, namespace: _Namespace, reader: CheckpointReader, event: Event) -> CheckpointTuple:

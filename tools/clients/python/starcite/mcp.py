@@ -7,8 +7,11 @@ keep_events(server.session_manager, AsyncStarcite("http://127.0.0.1:4000"))
 
 from __future__ import annotations
 
+import asyncio
 import secrets
+from types import EllipsisType
 from urllib.parse import quote, unquote
+from weakref import WeakKeyDictionary
 
 from mcp.server.streamable_http import EventCallback, EventMessage, EventStore
 from mcp.server.streamable_http_manager import StreamableHTTPSessionManager
@@ -16,6 +19,7 @@ from mcp.types import JSONRPCMessage, jsonrpc_message_adapter
 
 from ._async import AsyncStarcite
 from ._core import StarciteError
+from ._owners import Ownership
 from .types import Owner
 
 
@@ -24,16 +28,33 @@ class StarciteEventStore(EventStore):
 
     Two MCP sessions must not share one: both name their streams `1`, `2` and so on."""
 
-    def __init__(self, starcite: AsyncStarcite, *, ttl_seconds: int = 86_400, owner: Owner | None = None) -> None:
-        self._starcite, self._ttl_seconds, self._owner = starcite, ttl_seconds, owner
+    def __init__(
+        self, starcite: AsyncStarcite, *, ttl_seconds: int = 86_400, owner: Owner | EllipsisType = ...
+    ) -> None:
+        self._starcite, self._ttl_seconds = starcite, ttl_seconds
+        self._ownership: Ownership[None] = Ownership(starcite, owner, ())
         self._session = starcite.session("mcp_" + secrets.token_urlsafe(12))
         #: That of the session while it exists. An event's id names it, since seqs begin again after an expiry.
         self._created_at: str | None = None
+        #: `mcp` sends a message live only if its stream is connected when the append returns, and connects the stream
+        #: after a replay. No append may therefore return between the replay's last read and that connection.
+        self._lock = asyncio.Lock()
+        #: The stream and the last id that each task has just replayed.
+        self._replayed: WeakKeyDictionary[asyncio.Task[object], tuple[str, str]] = WeakKeyDictionary()
 
     async def store_event(self, stream_id: str, message: JSONRPCMessage | None) -> str:
+        # After a replay, `mcp` asks for an empty event before it connects the stream. The last id serves as well.
+        replayed_stream, last_id = self._replayed.pop(_current_task(), (None, ""))
+        if message is None and replayed_stream == stream_id:
+            return last_id
+        async with self._lock:
+            return await self._append(stream_id, message)
+
+    async def _append(self, stream_id: str, message: JSONRPCMessage | None) -> str:
         created_at = self._created_at
         if created_at is None:
-            await self._starcite.open(self._session.id, ttl_seconds=self._ttl_seconds, owner=self._owner)
+            fields = self._ownership.fields(None) | {"ttl_seconds": self._ttl_seconds}
+            await self._starcite.open(self._session.id, **fields)
             created_at = self._created_at = (await self._session.get())["created_at"]
         # A client chooses the names of streams, and a comma or an asterisk has a meaning among types.
         kind = "mcp." + quote(stream_id, safe="")
@@ -45,7 +66,7 @@ class StarciteEventStore(EventStore):
                 raise
             # It has expired since the last message.
             self._created_at = None
-            return await self.store_event(stream_id, message)
+            return await self._append(stream_id, message)
         return f"{kind}:{receipt['seq']}@{created_at}"
 
     async def replay_events_after(self, last_event_id: str, send_callback: EventCallback) -> str | None:
@@ -53,16 +74,29 @@ class StarciteEventStore(EventStore):
         kind, _, seq = place.rpartition(":")
         if created_at != self._created_at or not kind.startswith("mcp.") or not seq.isdecimal():
             return None
-        cursor: int | None = int(seq)
-        while cursor is not None:
-            page = await self._session.events(cursor=cursor, types=[kind], created_at=created_at)
+        cursor = int(seq)
+        while True:
+            # A slow client must not hold the lock, so the replay ends only with a read that finds nothing.
+            async with self._lock:
+                page = await self._session.events(cursor=cursor, types=[kind], created_at=created_at)
+            if not page["events"] and page["next_cursor"] is None:
+                break
             for event in page["events"]:
+                last_event_id = f"{kind}:{event['seq']}@{created_at}"
                 # The first event of a stream has no message. It only gives the client an id.
                 if event["payload"]:
                     message = jsonrpc_message_adapter.validate_python(event["payload"], by_name=False)
-                    await send_callback(EventMessage(message, f"{kind}:{event['seq']}@{created_at}"))
-            cursor = page["next_cursor"]
-        return unquote(kind[len("mcp.") :])
+                    await send_callback(EventMessage(message, last_event_id))
+            cursor = page["next_cursor"] or page["events"][-1]["seq"]
+        stream_id = unquote(kind.removeprefix("mcp."))
+        self._replayed[_current_task()] = stream_id, last_event_id
+        return stream_id
+
+
+def _current_task() -> asyncio.Task[object]:
+    task = asyncio.current_task()
+    assert task is not None, "a coroutine runs in a task"
+    return task
 
 
 class _Manager(StreamableHTTPSessionManager):

@@ -26,11 +26,11 @@ from pydantic_ai.messages import ModelMessagesTypeAdapter
 
 from ._async import PAGE_EVENTS_MAX, AsyncSession, AsyncStarcite
 from ._core import scanned_seq
-from ._owners import AsyncOwnerOption, async_owner_of
+from ._owners import AsyncOwnerOption, Ownership
 from ._parts import REFERENCE, Assembly, fits, split
 from ._stores import GONE, HANDLES_MAX, batches, ignoring, session_id
 from ._ttl import Ttl
-from .types import BatchEvent, Event
+from .types import BatchEvent, Event, Owner
 
 T = TypeVar("T")
 
@@ -59,7 +59,8 @@ class StarciteConversationStore(ConversationStore):
     """Keeps each conversation in a session whose id begins with `prefix`.
 
     `delete` deletes all messages of a conversation. A fork has its own copy of the messages that it keeps. The server
-    deletes a conversation `ttl_seconds` after its last change. An `owner` function gets the conversation's id."""
+    deletes a conversation `ttl_seconds` after its last change. An `owner` function gets the conversation's id. The
+    store uses only the sessions of `owner` and `accepted_owners`."""
 
     def __init__(
         self,
@@ -67,12 +68,13 @@ class StarciteConversationStore(ConversationStore):
         *,
         prefix: str = "pydantic-ai",
         ttl_seconds: int | None = None,
-        owner: AsyncOwnerOption[str] = None,
+        owner: AsyncOwnerOption[str] = ...,
+        accepted_owners: Sequence[Owner] = (),
     ) -> None:
         if not isinstance(starcite, AsyncStarcite):
             raise TypeError(f"StarciteConversationStore needs an AsyncStarcite, not {type(starcite).__name__}")
         self._starcite, self._prefix, self._ttl = starcite, prefix, Ttl(ttl_seconds)
-        self._owner = owner
+        self._ownership = Ownership(starcite, owner, accepted_owners)
         self._handle = lru_cache(HANDLES_MAX)(starcite.session)
 
     def session(self, conversation_id: str) -> AsyncSession:
@@ -92,10 +94,13 @@ class StarciteConversationStore(ConversationStore):
             order="id" if limit is None else "recent",
             include="last_event",
             archived="all",
+            **self._ownership.filter,
         ):
             id, last = session["metadata"]["conversation_id"], session.get("last_event")
             # A fork of a session inherits the metadata, but is no conversation.
             if last is None or session["id"] != self.session(id).id:
+                continue
+            if not await self._ownership.async_accepts(session, id):
                 continue
             is_record = last["type"] in (SAVED, UPDATED) and REFERENCE not in last["payload"]
             record = _record(last["payload"]) if is_record else (await self._state(id)).record
@@ -123,7 +128,7 @@ class StarciteConversationStore(ConversationStore):
         messages = _validate(ModelMessagesTypeAdapter, [payload["message"] for payload in payloads])
         return [
             ConversationEntry(id=payload["id"], parent_id=payload["parent_id"], message=message)
-            for payload, message in zip(payloads, messages)
+            for payload, message in zip(payloads, messages, strict=True)
         ]
 
     async def write_record(
@@ -137,7 +142,7 @@ class StarciteConversationStore(ConversationStore):
         messages = json.loads(ModelMessagesTypeAdapter.dump_json([entry.message for entry in new_entries]))
         payloads = [
             {"id": entry.id, "parent_id": entry.parent_id, "message": message}
-            for entry, message in zip(new_entries, messages)
+            for entry, message in zip(new_entries, messages, strict=True)
         ]
         base_id = new_entries[0].parent_id if new_entries else record.head_id
         if expected_revision is None and base_id is not None:
@@ -158,8 +163,11 @@ class StarciteConversationStore(ConversationStore):
                 await self._erase(id, state)
             elif state.created_at is None:
                 metadata = {"store": self._prefix, "conversation_id": id}
-                owner = await async_owner_of(self._owner, id)
-                await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl.seconds, owner=owner)
+                fields = await self._ownership.async_fields(id) | {
+                    "metadata": metadata,
+                    "ttl_seconds": self._ttl.seconds,
+                }
+                await self._starcite.open(session.id, accepted_owners=self._ownership.accepted, **fields)
             else:
                 if record.scope is not None and (stored is None or stored.scope != record.scope):
                     with ignoring(*GONE):
@@ -211,6 +219,8 @@ class StarciteConversationStore(ConversationStore):
     async def _state(self, conversation_id: str) -> _State:
         with ignoring(*GONE):
             session = self.session(conversation_id)
+            if not await self._ownership.async_check(session, conversation_id):
+                return _State()
             page = await session.events(last=1, types=RECORD_TYPES)
             state = _State(last_seq=scanned_seq(page), created_at=page["created_at"])
             for event in page["events"]:
@@ -252,6 +262,7 @@ class StarciteConversationStore(ConversationStore):
         """The payloads of an entry and its ancestors, oldest first. A parent always precedes its children."""
         session, chain, wanted = self.session(conversation_id), [], head_id
         with ignoring(*GONE):
+            await self._ownership.async_check(session, conversation_id)
             page = await session.events(last=min(limit or PAGE_EVENTS_MAX, PAGE_EVENTS_MAX), types=ENTRY)
             while True:
                 for event in reversed(page["events"]):

@@ -1,7 +1,7 @@
 """What the server takes and sends. `generate.py` makes this file of its `/openapi.json`."""
 
 from collections.abc import Mapping
-from typing import Any, Literal, Optional, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 
 class Principal(TypedDict):
@@ -10,25 +10,19 @@ class Principal(TypedDict):
     type: Literal["user", "agent", "service"]
 
 
-class _Owner(TypedDict):
+class Owner(TypedDict):
     id: str
     type: Literal["user", "agent", "service"]
+    tenant_id: NotRequired[str | None]
 
 
-class Owner(_Owner, total=False):
-    tenant_id: Optional[str]
-
-
-class _ActiveRun(TypedDict):
+class ActiveRun(TypedDict):
     expires_at: str
     run: int
     seq: int
     started_at: str
     stop: bool
-
-
-class ActiveRun(_ActiveRun, total=False):
-    worker: str
+    worker: NotRequired[str]
 
 
 class ForkOrigin(TypedDict):
@@ -36,27 +30,24 @@ class ForkOrigin(TypedDict):
     session: str
 
 
-class _Event(TypedDict):
+class Event(TypedDict):
     inserted_at: str
     payload: dict[str, Any]
     seq: int
     type: str
+    actor: NotRequired[str]
+    encoding: NotRequired[Literal["value", "text", "base64", "json"]]
+    first_seq: NotRequired[int]
+    idempotency_key: NotRequired[str | None]
+    metadata: NotRequired[dict[str, Any]]
+    producer_id: NotRequired[str]
+    producer_seq: NotRequired[int]
+    refs: NotRequired[dict[str, Any]]
+    source: NotRequired[str]
+    tenant_id: NotRequired[str]
 
 
-class Event(_Event, total=False):
-    actor: str
-    encoding: Literal["value", "text", "base64", "json"]
-    first_seq: int
-    idempotency_key: Optional[str]
-    metadata: dict[str, Any]
-    producer_id: str
-    producer_seq: int
-    refs: dict[str, Any]
-    source: str
-    tenant_id: str
-
-
-class _Session(TypedDict):
+class Session(TypedDict):
     archived: bool
     created_at: str
     creator_principal: Principal
@@ -64,27 +55,24 @@ class _Session(TypedDict):
     last_seq: int
     metadata: dict[str, Any]
     tenant_id: str
-    title: Optional[str]
+    title: str | None
     updated_at: str
     version: int
-
-
-class Session(_Session, total=False):
-    closed: bool
-    content_type: str
-    expires_at: str
-    forked_from: ForkOrigin
-    importing: bool
-    last_event: Event
-    last_event_at: str
-    run: ActiveRun
+    closed: NotRequired[bool]
+    content_type: NotRequired[str]
+    expires_at: NotRequired[str]
+    forked_from: NotRequired[ForkOrigin]
+    importing: NotRequired[bool]
+    last_event: NotRequired[Event]
+    last_event_at: NotRequired[str]
+    run: NotRequired[ActiveRun]
 
 
 class EventPage(TypedDict):
     events: list[Event]
     last_seq: int
-    next_cursor: Optional[int]
-    previous_cursor: Optional[int]
+    next_cursor: int | None
+    previous_cursor: int | None
     created_at: str
 
 
@@ -104,17 +92,14 @@ class Deleted(TypedDict):
 SeqRange = TypedDict("SeqRange", {"from": int, "to": int})
 
 
-class _Redactions(TypedDict):
+class Redactions(TypedDict):
     created_at: str
     id: str
     ranges: list[SeqRange]
-
-
-class Redactions(_Redactions, total=False):
-    erased_at: str
-    kept_by: list[str]
-    redacted_at: str
-    waiting_for: list[str]
+    erased_at: NotRequired[str]
+    kept_by: NotRequired[list[str]]
+    redacted_at: NotRequired[str]
+    waiting_for: NotRequired[list[str]]
 
 
 class IssuedToken(TypedDict):
@@ -126,57 +111,50 @@ class IssuedToken(TypedDict):
     token_type: str
 
 
-class _TokenRequest(TypedDict):
+class TokenRequest(TypedDict):
     principal: Principal
     scopes: list[str]
-
-
-class TokenRequest(_TokenRequest, total=False):
-    owner_principal_ids: Optional[list[str]]
-    session_ids: Optional[list[str]]
-    ttl_seconds: Optional[int]
+    owner_principal_ids: NotRequired[list[str] | None]
+    session_ids: NotRequired[list[str]]
+    ttl_seconds: NotRequired[int | None]
 
 
 class SessionInput(TypedDict, total=False):
-    creator_principal: Optional[Principal]
-    expires_at: Optional[str]
-    metadata: Optional[dict[str, Any]]
-    owner: Optional[Owner]
-    title: Optional[str]
-    ttl_seconds: Optional[int]
+    creator_principal: Principal | None
+    expires_at: str | None
+    metadata: dict[str, Any] | None
+    owner: Owner
+    title: str | None
+    ttl_seconds: int | None
 
 
 class SessionChange(TypedDict, total=False):
-    expected_version: Optional[int]
-    expires_at: Optional[str]
+    expected_version: int | None
+    expires_at: str | None
     metadata: dict[str, Any]
-    remove_metadata: Optional[list[str]]
-    title: Optional[str]
-    ttl_seconds: Optional[int]
+    remove_metadata: list[str] | None
+    title: str | None
+    ttl_seconds: int | None
 
 
 class EventInput(TypedDict, total=False):
-    actor: Optional[str]
-    metadata: Optional[dict[str, Any]]
-    producer_epoch: Optional[int]
-    refs: Optional[dict[str, Any]]
-    source: Optional[str]
+    actor: str | None
+    metadata: dict[str, Any] | None
+    producer_epoch: int | None
+    refs: dict[str, Any] | None
+    source: str | None
 
 
 class RunInput(TypedDict, total=False):
-    metadata: Optional[dict[str, Any]]
-    on_lost: Optional[dict[str, Any]]
-    takeover: Optional[bool]
-    ttl_seconds: Optional[int]
+    metadata: dict[str, Any] | None
+    on_lost: dict[str, Any] | None
+    takeover: bool | None
+    ttl_seconds: int | None
 
 
-class _BatchEvent(TypedDict):
+class BatchEvent(EventInput):
     type: str
     payload: Mapping[str, Any]
-
-
-class BatchEvent(_BatchEvent, EventInput):
-    pass
 
 
 class SessionFilters(TypedDict, total=False):

@@ -5,17 +5,18 @@ from __future__ import annotations
 import contextlib
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
 import threading
 import time
 import urllib.request
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from http.server import ThreadingHTTPServer
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
 
 import pytest
 from blocking import Loop, blocking
@@ -192,7 +193,7 @@ class _Connection:
             if self._is_append:
                 network.appends.append(line)
             if network.is_older:
-                data = data.replace(b"&producer_seq=", b"&ignored=")
+                data = re.sub(rb"&producer_seq=\d+", b"", data)
             if self._is_streamed and network.requires_length:
                 client.sendall(b"HTTP/1.1 411 Length Required\r\ncontent-length: 0\r\n\r\n")
         if self._is_streamed and network.requires_length:
@@ -271,6 +272,7 @@ def token_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         "STARCITE_AUTH_MODE": "jwt",
         "STARCITE_AUTH_JWT_ISSUER": "https://issuer.example",
         "STARCITE_AUTH_JWT_AUDIENCE": "starcite-api",
+        "STARCITE_AUTH_JWT_REACH": "own",
         "STARCITE_AUTH_JWT_LEEWAY_SECONDS": "0",
         "STARCITE_AUTH_JWKS_URL": f"http://127.0.0.1:{issuer.server_port}/jwks.json",
         "STARCITE_BIND": "127.0.0.1",

@@ -8,11 +8,11 @@ import multiprocessing
 import os
 import secrets
 import threading
-from collections.abc import Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
 
 from conftest import Server, leader
 from gateway import Gateway

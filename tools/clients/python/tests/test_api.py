@@ -137,9 +137,9 @@ def test_events_are_redacted_and_readers_pass_them(chat: Session) -> None:
     for text in "abc":
         chat.append("message", {"text": text})
     fork = chat.fork()
-    receipt = chat.redact(1)
+    receipt = chat.redact(1, forks=False)
     assert (receipt["ranges"], receipt["kept_by"]) == ([{"from": 1, "to": 1}], [fork.id])
-    assert "kept_by" not in chat.redact(1, 2, forks=True)
+    assert "kept_by" not in chat.redact(1, 2)
     assert [event["type"] for event in fork.events()["events"]][:3] == ["redacted", "redacted", "message"]
     assert list(chat.answer(since=0)) == []
     with pytest.raises(StarciteError, match="resume_invalidated"):

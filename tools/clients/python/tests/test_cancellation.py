@@ -1,4 +1,4 @@
-"""How a cancelled run ends: as `failed` after a timeout, and as `lost` when its process ends."""
+"""How a cancelled run ends: as `failed`, or as `lost` if it is resumable."""
 
 from __future__ import annotations
 
@@ -7,10 +7,9 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import AsyncIterator, Awaitable, Coroutine
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
 
 import anyio
 import pytest
@@ -27,7 +26,7 @@ SECONDS = 0.01
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """A busy machine can exceed the usual time for the end of a run."""
-    monkeypatch.setattr("starcite._async.TIMEOUT_END_SECONDS", 60)
+    monkeypatch.setattr("starcite._async.CANCELLED_END_SECONDS", 60)
 
 
 def hold_clock() -> asyncio.Event:
@@ -38,8 +37,8 @@ def hold_clock() -> asyncio.Event:
     return started
 
 
-async def hang(chat: AsyncSession, started: asyncio.Event) -> None:
-    async with chat.run(ttl_seconds=3600) as run:
+async def hang(chat: AsyncSession, started: asyncio.Event, resumable: bool = False) -> None:
+    async with chat.run(ttl_seconds=3600, resumable=resumable) as run:
         await run.append("token", {"text": "Well"})
         started.set()
         await asyncio.Event().wait()
@@ -53,80 +52,23 @@ async def wait_for(work: Work) -> None:
     await asyncio.wait_for(work, SECONDS)
 
 
-async def nested(work: Work) -> None:
-    await asyncio.wait_for(asyncio.gather(asyncio.wait_for(work, 3600)), SECONDS)
-
-
-async def in_generator(work: Work) -> None:
-    async def parts() -> AsyncIterator[None]:
-        await asyncio.wait_for(work, SECONDS)
-        yield None
-
-    await parts().__anext__()
-
-
 async def fail_after(work: Work) -> None:
     with anyio.fail_after(SECONDS):
         await work
 
 
-async def in_anyio_group(work: Work, is_host_busy: bool = False) -> None:
-    async with anyio.create_task_group() as tasks:
-        tasks.start_soon(lambda: work)
-        if is_host_busy:
-            await asyncio.Event().wait()
+async def task_group(work: Work) -> None:
+    async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as tasks:
+        tasks.create_task(work)
 
 
-async def wait_for_anyio_group(work: Work) -> None:
-    await wait_for(in_anyio_group(work))
+async def anyio_group(work: Work) -> None:
+    with anyio.fail_after(SECONDS):
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(lambda: work)
 
 
-async def deadline_around_anyio_group(work: Work) -> None:
-    await fail_after(in_anyio_group(work))
-
-
-async def deadline_of_anyio_group(work: Work) -> None:
-    async with anyio.create_task_group() as tasks:
-        tasks.cancel_scope.deadline = anyio.current_time() + SECONDS
-        tasks.start_soon(lambda: work)
-    raise TimeoutError
-
-
-LIMITS = [wait_for, nested, in_generator, fail_after]
-LIMITS += [wait_for_anyio_group, deadline_around_anyio_group, deadline_of_anyio_group]
-
-if sys.version_info >= (3, 11):
-
-    async def timeout(work: Work) -> None:
-        async with asyncio.timeout(SECONDS):
-            await work
-
-    async def task_group(work: Work) -> None:
-        async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as tasks:
-            tasks.create_task(work)
-
-    async def wrapped(work: Work) -> None:
-        @asynccontextmanager
-        async def limit() -> AsyncIterator[None]:
-            async with AsyncExitStack() as stack:
-                await stack.enter_async_context(asyncio.timeout(SECONDS))
-                yield
-
-        async with limit():
-            await work
-
-    async def deadline_around_group(work: Work) -> None:
-        with anyio.fail_after(SECONDS):
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(work)
-
-    async def timeout_around_anyio_groups(work: Work) -> None:
-        await timeout(in_anyio_group(in_anyio_group(work), is_host_busy=True))
-
-    LIMITS += [timeout, task_group, wrapped, deadline_around_group, timeout_around_anyio_groups]
-
-
-@pytest.mark.parametrize("limit", LIMITS)
+@pytest.mark.parametrize("limit", [wait_for, fail_after, task_group, anyio_group])
 def test_a_timeout_frees_the_chat_at_once(shared_server: Server, limit: Callable[[Work], Awaitable[None]]) -> None:
     async def test() -> None:
         chat = await AsyncStarcite(shared_server.url).create()
@@ -139,59 +81,16 @@ def test_a_timeout_frees_the_chat_at_once(shared_server: Server, limit: Callable
     asyncio.run(test())
 
 
-@pytest.mark.parametrize("limit", [one for one in LIMITS if one.__name__ != "timeout_around_anyio_groups"])
-def test_a_timeout_ends_a_run_that_gather_has_left(
-    shared_server: Server, limit: Callable[[Work], Awaitable[None]]
-) -> None:
-    async def test() -> None:
-        chat = await AsyncStarcite(shared_server.url).create()
-        tasks, started = [], hold_clock()
+def test_closing_the_client_waits_for_a_run_that_gather_has_left(shared_server: Server) -> None:
+    async def test() -> str:
+        async with AsyncStarcite(shared_server.url) as starcite:
+            chat = await starcite.create()
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(asyncio.gather(asyncio.sleep(3600), hang(chat, hold_clock())), SECONDS)
+        return chat.id
 
-        async def both() -> None:
-            tasks.append(asyncio.ensure_future(hang(chat, started)))
-            await asyncio.gather(asyncio.sleep(3600), *tasks)
-
-        with pytest.raises((TimeoutError, asyncio.TimeoutError)):
-            await limit(both())
-        await asyncio.wait(tasks)
-        assert await statuses(chat) == ["failed"]
-
-    asyncio.run(test())
-
-
-@pytest.mark.parametrize("is_shielded", [False, True])
-def test_a_cancelled_gather_leaves_its_run_to_be_lost(shared_server: Server, is_shielded: bool) -> None:
-    async def test() -> None:
-        chat, started = await AsyncStarcite(shared_server.url).create(), hold_clock()
-        task = asyncio.ensure_future(hang(chat, started))
-        both = asyncio.gather(asyncio.sleep(3600), task)
-        if is_shielded:
-            with pytest.raises(asyncio.TimeoutError):
-                await asyncio.wait_for(asyncio.shield(both), SECONDS)
-        waiting = asyncio.ensure_future(asyncio.wait_for(both, 3600))
-        await started.wait()
-        both.cancel()
-        await asyncio.wait([task, waiting])
-        assert await statuses(chat) == []
-
-    asyncio.run(test())
-
-
-def test_a_past_timeout_inside_a_group_leaves_its_run_to_be_lost(shared_server: Server) -> None:
-    async def test() -> None:
-        chat, started = await AsyncStarcite(shared_server.url).create(), hold_clock()
-
-        async def gather() -> None:
-            await asyncio.gather(hang(chat, started))
-
-        async with anyio.create_task_group() as tasks:
-            tasks.start_soon(gather)
-            with anyio.move_on_after(SECONDS):
-                await asyncio.Event().wait()
-            tasks.cancel_scope.cancel()
-        assert await statuses(chat) == []
-
-    asyncio.run(test())
+    id = asyncio.run(test())
+    assert asyncio.run(statuses(AsyncStarcite(shared_server.url).session(id))) == ["failed"]
 
 
 @pytest.mark.parametrize(("request_end", "status"), [("/runs", "failed"), ("/append", "failed"), ("/end", "done")])
@@ -221,7 +120,7 @@ def test_a_timeout_during_a_request_frees_the_chat(gateway: Gateway, request_end
 
 
 def test_a_silent_server_does_not_hold_up_a_timeout(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("starcite._async.TIMEOUT_END_SECONDS", 0.1)
+    monkeypatch.setattr("starcite._async.CANCELLED_END_SECONDS", 0.1)
 
     async def test() -> None:
         chat, started = await AsyncStarcite(network.url, retry_seconds=3600).create(), asyncio.Event()
@@ -235,10 +134,36 @@ def test_a_silent_server_does_not_hold_up_a_timeout(network: Network, monkeypatc
     asyncio.run(test())
 
 
-def test_another_cancellation_leaves_the_run_until_its_client_retries(shared_server: Server) -> None:
+def test_a_run_in_a_suspended_generator_ends_with_its_reader(shared_server: Server) -> None:
+    async def words(chat: AsyncSession) -> AsyncGenerator[str, None]:
+        async with chat.run(ttl_seconds=3600):
+            yield "Well"
+
+    async def test() -> None:
+        async with AsyncStarcite(shared_server.url) as starcite:
+            chat, started = await starcite.create(), asyncio.Event()
+            generator = words(chat)
+
+            async def read() -> None:
+                await anext(generator)
+                started.set()
+                await asyncio.Event().wait()
+
+            task = asyncio.create_task(read())
+            await started.wait()
+            task.cancel()
+            await asyncio.wait([task])
+            async with chat.run():
+                await generator.aclose()
+            assert await statuses(chat) == ["failed", "done"]
+
+    asyncio.run(test())
+
+
+def test_a_resumable_run_is_left_until_its_client_retries(shared_server: Server) -> None:
     async def test() -> None:
         chat, started = await AsyncStarcite(shared_server.url).create(), asyncio.Event()
-        task = asyncio.ensure_future(asyncio.wait_for(hang(chat, started), 3600))
+        task = asyncio.ensure_future(hang(chat, started, resumable=True))
         await started.wait()
         task.cancel()
         await asyncio.wait([task])
@@ -252,14 +177,16 @@ def test_another_cancellation_leaves_the_run_until_its_client_retries(shared_ser
 
 WORKER = """
 import anyio, asyncio, signal, sys
-from starcite import AsyncStarcite
+from starcite import AsyncStarcite, _async
+
+_async.CANCELLED_END_SECONDS = 60
 
 async def work(chat):
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(hang, chat)
 
 async def hang(chat):
-    async with chat.run(ttl_seconds=3600):
+    async with chat.run(ttl_seconds=3600, resumable=sys.argv[3] == "True"):
         print(flush=True)
         await asyncio.sleep(3600)
 
@@ -280,12 +207,28 @@ asyncio.run(main())
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM, signal.SIGUSR1], ids=["ctrl-c", "handler", "return"])
-def test_a_process_that_ends_leaves_its_run_to_be_lost(shared_server: Server, how: signal.Signals) -> None:
+@pytest.mark.parametrize("resumable", [False, True])
+def test_a_process_that_ends_leaves_only_a_resumable_run(
+    shared_server: Server, how: signal.Signals, resumable: bool
+) -> None:
     with Starcite(shared_server.url) as starcite:
         chat = starcite.create()
-        command = [sys.executable, "-c", WORKER, shared_server.url, chat.id]
+        command = [sys.executable, "-c", WORKER, shared_server.url, chat.id, str(resumable)]
         with subprocess.Popen(command, stdout=subprocess.PIPE, cwd=Path(__file__).parent.parent) as worker:
             assert worker.stdout
             assert worker.stdout.readline()
             worker.send_signal(how)
-        assert "run" in chat.get()
+        assert ("run" in chat.get()) == resumable
+
+
+@pytest.mark.parametrize("resumable", [False, True])
+def test_ctrl_c_without_asyncio_leaves_only_a_resumable_run(
+    shared_server: Server, monkeypatch: pytest.MonkeyPatch, resumable: bool
+) -> None:
+    monkeypatch.setattr("starcite._sync.CANCELLED_END_SECONDS", 60)
+    with Starcite(shared_server.url) as starcite:
+        chat = starcite.create()
+        with pytest.raises(KeyboardInterrupt), chat.run(ttl_seconds=3600, resumable=resumable):
+            raise KeyboardInterrupt
+        reasons = [event["payload"].get("reason") for event in chat.events(types="run.ended")["events"]]
+        assert reasons == ([] if resumable else ["cancelled"])

@@ -18,6 +18,7 @@ from claude_agent_sdk.testing import run_session_store_conformance
 from conftest import Server
 from frameworks import check_ttl, example, in_loops_and_children, losing_leader, nested, restore, unique, user_token
 from issuer import token
+from test_owners import ANN, BOB
 
 from starcite import AsyncStarcite, StarciteError
 from starcite.claude_agent_sdk import ENTRY, PART, StarciteSessionStore
@@ -180,3 +181,19 @@ async def test_transcripts_get_their_owner(shared_server: Server) -> None:
             store = StarciteSessionStore(starcite, prefix=unique(), owner=owner)
             await store.append({"project_key": ann["id"], "session_id": "1"}, [entry()])
         assert len([one async for one in starcite.list(owner=ann)]) == 2
+
+
+async def test_a_store_neither_lists_nor_resumes_the_transcript_of_another_owner(token_url: str) -> None:
+    async with AsyncStarcite(token_url, token(600)) as starcite:
+        store = partial(StarciteSessionStore, starcite, prefix=unique())
+        key: Any = {"project_key": "p", "session_id": "1"}
+        await store(owner=ANN).append(key, [entry()])
+        for other in (store(owner=BOB), store(owner=lambda _: BOB)):
+            assert await other.list_sessions("p") == []
+            for call in (other.load(key), other.append(key, [entry()]), other.delete(key)):
+                with pytest.raises(StarciteError, match="wrong_owner"):
+                    await call
+        for own in (store(owner=ANN), store(owner=BOB, accepted_owners=[ANN])):
+            assert (len(await own.list_sessions("p")), len(await own.load(key) or [])) == (1, 1)
+        with pytest.raises(TypeError, match="`owner` must be"):
+            store(owner=None)  # type: ignore[arg-type]

@@ -7,8 +7,9 @@ import json
 import operator
 import random
 import threading
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Annotated, Any, TypedDict
 
 import pytest
@@ -35,6 +36,7 @@ from langgraph.checkpoint.conformance import checkpointer_test, validate
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, Send, interrupt
+from test_owners import ANN, BOB
 
 from starcite import AsyncStarcite, Starcite, StarciteError
 from starcite.langgraph import StarciteSaver
@@ -454,3 +456,25 @@ def test_the_function_of_the_guide_gives_threads_and_their_copies_an_owner(share
         unknown: Any = {}
         with pytest.raises(TypeError, match="`owner` returned None for 'thread'"):
             StarciteSaver(starcite, prefix=unique(), owner=unknown.get).put_writes(at("1"), [], "task")
+
+
+def test_a_saver_neither_lists_nor_resumes_the_thread_of_another_owner(token_url: str) -> None:
+    with Starcite(token_url, token(600)) as starcite:
+        saver = partial(StarciteSaver, starcite, prefix=unique())
+        saver(owner=ANN).put(at(), empty_checkpoint(), {}, {})
+        calls: list[Callable[[StarciteSaver], object]] = [
+            lambda other: other.get_tuple(at()),
+            lambda other: [*other.list(at())],
+            lambda other: other.put(at(), empty_checkpoint(), {}, {}),
+            lambda other: other.put_writes(at("1"), [], "task"),
+            lambda other: other.get_delta_channel_history(config=at(), channels=["channel"]),
+            lambda other: other.copy_thread("thread", "copy"),
+            lambda other: other.delete_thread("thread"),
+        ]
+        for other in (saver(owner=BOB), saver(owner=lambda _: BOB)):
+            assert [*other.list(None)] == []
+            for call in calls:
+                with pytest.raises(StarciteError, match="wrong_owner"):
+                    call(other)
+        for own in (saver(owner=ANN), saver(owner=BOB, accepted_owners=[ANN])):
+            assert [*own.list(None)] == [own.get_tuple(at())]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 import uvicorn
@@ -54,6 +55,41 @@ def test_clients_that_come_back_get_their_own_answers(url: str) -> None:
 
     answers = asyncio.run(asyncio.wait_for(ask_both(url), 20))
     assert answers == [{"result": "done for one"}, {"result": "done for two"}]
+
+
+def test_a_result_that_is_stored_while_its_client_returns_arrives(shared_server: Server) -> None:
+    tools, port = MCPServer("tests"), free_port()
+
+    async def test() -> None:
+        is_back = asyncio.Event()
+
+        @tools.tool()
+        async def end_after(turns: int, context: Context) -> int:
+            is_back.clear()
+            await context.close_sse_stream()
+            await is_back.wait()
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            return turns
+
+        inner = tools.streamable_http_app(retry_interval=10)
+        keep_events(tools.session_manager, AsyncStarcite(shared_server.url))
+
+        async def app(scope: Any, receive: Any, send: Any) -> None:
+            if b"last-event-id" in dict(scope.get("headers", [])):
+                is_back.set()
+            await inner(scope, receive, send)
+
+        web = uvicorn.Server(uvicorn.Config(app, "127.0.0.1", port, log_level="critical"))
+        serving = asyncio.create_task(web.serve())
+        await asyncio.to_thread(wait_for, lambda: web.started)
+        for turns in (0, 1, 4, 16, 32, 64, 128, 256):
+            async with Client(f"http://127.0.0.1:{port}/mcp", mode="legacy") as client:
+                assert (await client.call_tool("end_after", {"turns": turns})).structured_content == {"result": turns}
+        web.should_exit = web.force_exit = True
+        await serving
+
+    asyncio.run(asyncio.wait_for(test(), 60))
 
 
 def test_the_default_revision_is_served_without_the_store(url: str, shared_server: Server) -> None:

@@ -7,12 +7,11 @@ import os
 import shutil
 import threading
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from itertools import count
 from pathlib import Path
-from typing import Callable
 
 import certifi
 import pytest
@@ -177,7 +176,7 @@ def test_open_uploads_block_no_request_and_reuse_their_connections(
 ) -> None:
     monkeypatch.setattr(_core, "ANSWER_SECONDS", 600.0)
     monkeypatch.setattr("httpx._config.DEFAULT_LIMITS.keepalive_expiry", None)
-    monkeypatch.setattr("httpx._config.DEFAULT_LIMITS.max_connections", 2)
+    monkeypatch.setattr("starcite._async.REQUESTS_MAX", 2)
     assume_streaming(network.url)
 
     async def model(end: asyncio.Event) -> AsyncIterator[str]:
@@ -207,7 +206,7 @@ def test_open_uploads_block_no_request_and_reuse_their_connections(
 def test_a_timeout_keeps_the_parts_and_leaves_no_task(
     network: Network, streams: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in ("TIMEOUT_END_SECONDS", "LINGER_SECONDS", "PROBE_PAUSE_SECONDS"):
+    for name in ("CANCELLED_END_SECONDS", "LINGER_SECONDS", "PROBE_PAUSE_SECONDS"):
         monkeypatch.setattr(f"starcite._async.{name}", 3600)
     if streams:
         assume_streaming(network.url)

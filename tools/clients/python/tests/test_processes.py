@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import multiprocessing
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Callable
 
 import httpx
 import pytest
@@ -93,9 +92,9 @@ def test_a_handle_works_in_several_loops_and_their_children(shared_server: Serve
     pools: list[httpx.AsyncClient] = []
 
     async def write() -> None:
-        pools.append(starcite._pools.get()._main)
         for _ in range(5):
             await chat.append("message", {})
+        pools.extend(starcite._pools.get()._idle)
 
     async def fork() -> None:
         await write()
@@ -107,5 +106,5 @@ def test_a_handle_works_in_several_loops_and_their_children(shared_server: Serve
     asyncio.run(fork())
     events = asyncio.run(chat.events())["events"]
     assert (len(events), len({event["producer_id"] for event in events})) == (55, 10)
-    assert all(pool.is_closed for pool in pools)
+    assert {pool.is_closed for pool in pools} == {True}
     assert len(starcite._pools._values) == 1

@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from functools import partial
 
 import pytest
 from conftest import Server
@@ -26,6 +27,7 @@ from pydantic_ai import Agent, BinaryContent, DeferredToolRequests, UserError, m
 from pydantic_ai.conversation import Conversation
 from pydantic_ai.conversation_store import ConversationConflict, ConversationStore, InMemoryConversationStore
 from pydantic_ai.messages import ModelMessage, ModelRequest, ToolReturnPart, UserPromptPart
+from test_owners import ANN, BOB
 
 from starcite import AsyncStarcite, Starcite, StarciteError
 from starcite.pydantic_ai import DELETED, ENTRY, PART, StarciteConversationStore
@@ -273,3 +275,17 @@ async def test_a_conversation_gets_its_owner(shared_server: Server) -> None:
         store = StarciteConversationStore(starcite, prefix=unique(), owner=lambda id: {"type": "user", "id": id})
         await store.save(await Agent("test").run("Hello", conversation=Conversation(conversation_id="ann")))
         assert (await store.session("ann").get())["creator_principal"]["id"] == "ann"
+
+
+async def test_a_store_neither_lists_nor_resumes_the_conversation_of_another_owner(token_url: str) -> None:
+    async with AsyncStarcite(token_url, token(600)) as starcite:
+        store = partial(StarciteConversationStore, starcite, prefix=unique())
+        result = await Agent("test").run("Hello", conversation=Conversation(conversation_id="chat"))
+        await store(owner=ANN).save(result)
+        for other in (store(owner=BOB), store(owner=lambda _: BOB)):
+            assert await other.read_records() == []
+            for call in (other.read_record("chat"), other.save(result), other.delete("chat")):
+                with pytest.raises(StarciteError, match="wrong_owner"):
+                    await call
+        for own in (store(owner=ANN), store(owner=BOB, accepted_owners=[ANN])):
+            assert await own.read_records() == [await own.read_record("chat")]

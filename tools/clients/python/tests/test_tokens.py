@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Callable
+from collections.abc import Callable
 
 import pytest
 from issuer import token
@@ -20,11 +20,11 @@ def test_a_new_token_is_asked_for_when_one_has_expired(connect_either: Callable[
 
     chats = [connect_either(kind, token_url, ask).create() for kind in ("sync", "async")]
     followed = [chat.follow() for chat in chats]
-    for chat, events in zip(chats, followed):
+    for chat, events in zip(chats, followed, strict=True):
         chat.append("message", {"n": 1})
         assert next(events)["payload"] == {"n": 1}
     time.sleep(3.5)  # The streams end with their tokens.
-    for chat, events in zip(chats, followed):
+    for chat, events in zip(chats, followed, strict=True):
         chat.append("message", {"n": 2})
         assert next(events)["payload"] == {"n": 2}
     assert len(asked) >= 4

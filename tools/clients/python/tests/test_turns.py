@@ -97,7 +97,7 @@ def test_a_second_message_during_an_answer_ends_the_history(starcite: Starcite) 
 
 def test_questions_that_the_server_joins_stay_apart(starcite: Starcite, monkeypatch: pytest.MonkeyPatch) -> None:
     chat = starcite.create()
-    for type, text in zip(["message", "message", "message", "token", "message"], "abc1d"):
+    for type, text in zip(["message", "message", "message", "token", "message"], "abc1d", strict=True):
         chat.append(type, {"text": text})
     assert chat.events(types="message,token", join="text")["events"][0]["payload"] == {"text": "abc"}
     for events in (1000, 2):
@@ -128,12 +128,105 @@ def test_other_types_and_a_path(starcite: Starcite) -> None:
     assert shown(chat, **options) == ["?a", "12", "?b"]
 
 
+def choice(index: int = 0, **delta: object) -> dict[str, Any]:
+    return {"choices": [{"index": index, "delta": delta}]}
+
+
+def block(**delta: str) -> dict[str, Any]:
+    return {"type": "content_block_delta", "index": 0, "delta": delta}
+
+
+def candidate(*parts: object) -> dict[str, Any]:
+    return {"candidates": [{"content": {"parts": parts}}]}
+
+
+#: Each stream has the answer "Oslo", beside reasoning and a tool's input. Its first chunk has no word of the answer.
+STREAMS: dict[str, list[dict[str, Any]]] = {
+    "Chat Completions": [
+        choice(role="assistant", content=None, reasoning_content="Hm"),
+        *(choice(content=text) for text in ("Os", "lo")),
+        choice(1, content="Rome"),
+        choice(tool_calls=[{"function": {"arguments": "{}"}}]),
+        {"choices": [], "usage": {}},
+    ],
+    "Responses": [
+        {"type": "response.reasoning_summary_text.delta", "delta": "Hm"},
+        *({"type": "response.output_text.delta", "delta": text} for text in ("Os", "lo")),
+        {"type": "response.output_text.done", "text": "Oslo"},
+        {"type": "response.function_call_arguments.delta", "delta": "{}"},
+    ],
+    "Anthropic": [
+        {"type": "message_start", "message": {}},
+        block(type="thinking_delta", thinking="Hm"),
+        *(block(type="text_delta", text=text) for text in ("Os", "lo")),
+        {"type": "text", "text": "lo", "snapshot": "Oslo"},
+        block(type="input_json_delta", partial_json="{}"),
+    ],
+    "AI SDK": [
+        {"type": "reasoning-delta", "id": "0", "text": "Hm"},
+        {"type": "text-delta", "id": "1", "text": "Os"},
+        {"type": "text-delta", "id": "1", "delta": "lo"},
+        {"type": "tool-input-delta", "id": "2", "delta": "{}"},
+    ],
+    "Gemini": [candidate({"text": "Hm", "thought": True}), candidate({"text": "Os"}, {"text": "lo"})],
+    "Mistral": [
+        {"data": choice(content=[{"type": "thinking", "thinking": [{"text": "Hm"}]}])},
+        {"data": choice(content=[{"type": "text", "text": "Os"}])},
+        {"data": choice(content="lo")},
+    ],
+    "Bedrock": [
+        {"messageStart": {"role": "assistant"}},
+        {"contentBlockDelta": {"delta": {"reasoningContent": {"text": "Hm"}}}},
+        *({"contentBlockDelta": {"delta": {"text": text}}} for text in ("Os", "lo")),
+    ],
+}
+
+
+@pytest.mark.parametrize("provider", STREAMS)
+def test_chunks_give_their_answer_and_nothing_else(starcite: Starcite, provider: str) -> None:
+    chat = starcite.create()
+    write(chat, "?a")
+    for chunks in (STREAMS[provider], STREAMS[provider][:1]):
+        with chat.run() as run:
+            run.pipe(iter(chunks))
+    write(chat, "?b")
+    for join in ("text", "delta", "delta.text"):
+        assert shown(chat, join=join) == ["?a", "Oslo", "?b"]
+
+
+def test_an_answer_of_an_unknown_form_is_an_error(starcite: Starcite) -> None:
+    chat = starcite.create()
+    write(chat, "?a")
+    with chat.run() as run:
+        run.pipe(iter([{"word": "Os"}, {"word": "lo"}, {"tokens": 2}]))
+    write(chat, "?b")
+    with pytest.raises(StarciteError, match=r"invalid_event: the answer at seq 3 .*`join`"):
+        chat.turns()
+    assert (shown(chat, last=1), shown(chat, join="word")) == (["?b"], ["?a", "Oslo", "?b"])
+
+
+@pytest.mark.parametrize(
+    "failure",
+    [
+        {"type": "response.failed", "response": {"error": {"message": "Overloaded"}}},
+        {"type": "error", "message": "Overloaded"},
+        {"type": "error", "error": {"message": "Overloaded"}},
+    ],
+)
+def test_a_chunk_that_reports_a_failure_fails_its_run(starcite: Starcite, failure: dict[str, Any]) -> None:
+    chat = starcite.create()
+    with pytest.raises(StarciteError, match=r"model_failed: .*Overloaded"), chat.run() as run:
+        run.pipe(iter(["Do not ", failure, "later"]))
+    _, *parts, end = (event["payload"] for event in chat.events()["events"])
+    assert (parts, end["status"]) == ([{"text": "Do not "}, failure], "failed")
+
+
 def test_a_fork_and_a_redaction(starcite: Starcite) -> None:
     chat = starcite.create()
     write(chat, "?a ( +1 +2 +3 ) ?secret ?b")
     fork = chat.fork(4)
     write(fork, "?c")
-    chat.redact(2, 3)
+    chat.redact(2, 3, forks=False)
     chat.redact(7)
     assert (shown(fork), shown(chat)) == (["?a", "12", "?c"], ["?a", "23", "?b"])
 

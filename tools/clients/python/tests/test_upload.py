@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import count
 from threading import Barrier
-from typing import Any, Callable
+from typing import Any
 
 import pytest
 from conftest import KINDS, Connect, Network, Server, leader
