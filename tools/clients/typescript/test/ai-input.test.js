@@ -490,6 +490,25 @@ test("an approval is sent again after an outage of the route", async context => 
   assert.deepEqual([chat.calls.length, chat.calls[1].body.tone], [2, "dry"])
 })
 
+test("an approval is sent although its whole answer's run was taken over", async context => {
+  let ends = 0
+  async function overtaken(url, init) {
+    if (url.includes("/end") && ends++ === 0) {
+      await (await chat.session.begin({ takeover: true })).end({ status: "failed" })
+    }
+    return fetch(url, init)
+  }
+  const chat = await scripted(context, new Starcite(server.url, { fetch: overtaken }))
+  const page = await chat.open(QUEUE)
+  void page.ask("Book")
+  await writeAll(chat, 0, ...APPROVAL)
+  await shows(page, "ready", "Book", "approval-requested")
+  await eventually(() => endsOf(chat.session), ["lost", "failed"])
+  await settle()
+  await approve(page)
+  await writeAll(chat, 1, output("x", "Booked"))
+})
+
 test("an approval that the route has refused waits for `sendMessage()`", async context => {
   const { chat, page } = await approveDuring(context, 401)
   await shows(page, "error", "Book", "approval-responded")

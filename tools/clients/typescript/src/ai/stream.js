@@ -80,6 +80,8 @@ export async function* chunksOf(answer, request, tail, view) {
   if (request.isReplaced) throw abortError("A newer request has replaced this one")
   view.streamedSeq = 0
   view.version = (answer.result ?? start).seq
+  // A takeover after the whole answer has interrupted nothing, and its calls still take responses.
+  if (answer.result?.details.status === "done" && answer.end?.reason === "takeover") return
   const { status = "stopped", reason } = answer.end ?? {}
   if (status === "stopped" || reason === "takeover") {
     // This reason keeps the AI SDK from continuing the answer automatically.
