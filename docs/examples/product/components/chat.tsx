@@ -81,7 +81,7 @@ export function Chat({ id, history, onStart }: Props) {
         </Scroller>
         <Composer
           // The start page has another id after each reload.
-          draftId={onStart ? "new" : id}
+          draftId={onStart && sentCount === 0 ? "new" : id}
           hasUnsent={chat.messages.some(message => details[message.id]?.status === "unsent")}
           queued={queued}
           onUnqueue={messageId => transport.unqueue(messageId)}

@@ -1,3 +1,4 @@
+import { useState } from "react"
 import type { MessageDetails, StarciteChatTransport } from "starcite/ai"
 import { explain } from "./explain.ts"
 import { IconButton } from "./icon.tsx"
@@ -10,8 +11,12 @@ type Props = {
   onSwitch: () => void
 }
 
-export function Versions({ transport, messageId, version, onSwitch }: Props) {
+export function Versions({ transport, messageId, version: current, onSwitch }: Props) {
   const notify = useNotice()
+  // During a slow switch, a message outlasts its details. Its buttons must keep the focus.
+  const [last, setLast] = useState({ messageId, version: current })
+  if (current && current !== last.version) setLast({ messageId, version: current })
+  const version = current ?? (last.messageId === messageId && last.version)
   if (!version) return null
 
   async function switchBy(step: number) {

@@ -206,6 +206,7 @@ test("the production build works", async context => {
   const starcite = await startStarcite(context, starcitePort)
   const settings = parseEnv(readFileSync(".env.local", "utf8"))
   const backend = new Starcite(settings.STARCITE_URL, { token: settings.STARCITE_TOKEN })
+  context.after(() => backend.close())
   const port = await freePort()
   const url = `http://127.0.0.1:${port}`
   const app = await serve(context, url, [
@@ -272,9 +273,16 @@ test("the production build works", async context => {
     await page.press("Regenerate")
     await tab.until(PARTS, ["My secret", "Answer 2 to: My secret"])
     await tab.until(texts("output"), ["2 / 2"])
-    await page.press("Previous")
+    // A slow switch makes the chat busy, as this run does.
+    await eventually(() => runEnds(id), ["done", "done"])
+    await tab.until(IS_IDLE)
+    const run = await backend.session(id).begin()
+    await tab.until(IS_IDLE, false)
+    await page.click("Previous")
     await tab.until(PARTS, ["My secret", "Answer 1 to: My secret"])
     await tab.until(texts("output"), ["1 / 2"])
+    // The switch has replaced the run.
+    await run.end().catch(() => {})
     await page.isPainted()
     assert.equal(await tab.run(FOCUSED), "Previous")
     await page.press("Edit")
