@@ -34,7 +34,7 @@ fn a_directory_without_an_archive_is_no_empty_archive() {
     }
 
     let _server = archive.start(&[]);
-    until("the server has created it", || archive.command(&["verify"]).status == 0);
+    until("the server has created it", || archive.command(&["verify"]).status == Some(0));
 }
 
 #[track_caller]
