@@ -18,7 +18,7 @@ def token(seconds: float) -> str:
     """A token of the backend."""
     claims = {"iss": "https://issuer.example", "aud": "starcite-api", "exp": int(time.time() + seconds)}
     claims.update(tenant_id="acme", sub="service:backend", scopes=SCOPES)
-    return jwt.encode(claims, KEY, "EdDSA", {"kid": "1"})
+    return jwt.encode(claims, jwt.Key.load(KEY, "EdDSA"), "EdDSA", {"kid": "1"})
 
 
 class Issuer(BaseHTTPRequestHandler):
