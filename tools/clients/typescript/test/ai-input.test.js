@@ -203,6 +203,24 @@ test("a discarded message leaves the details at the next render", async context 
   assert.deepEqual(page.getState().details, {})
 })
 
+test("a message after a discarded edit replaces no question", async context => {
+  const chat = await scripted(context, starcite)
+  const [page, network] = await openGated(chat, QUEUE)
+  void page.ask("One")
+  await chat.finish(0, "a")
+  await shows(page, "ready", "One", "a")
+  network.isFailing = true
+  await page.sendMessage({ text: "Edited", messageId: page.messages[0].id })
+  await shows(page, "error", "Edited", "a")
+  network.isFailing = false
+
+  page.messages = page.messages.slice(1)
+  page.storedChat.connect(page)
+  void page.ask("Two")
+  await chat.finish(1, "b")
+  await shows(page, "ready", "One", "a", "Two", "b")
+})
+
 test("a queued edit is kept if its unsent original is stored after all", async context => {
   const chat = await scripted(context, starcite)
   let late

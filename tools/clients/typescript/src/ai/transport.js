@@ -161,7 +161,7 @@ export class StarciteChatTransport {
     if (chat.sendMessage === this.#view.chat?.sendMessage) {
       const { hasDiscarded, hasLateOutput } = this.#view.noteRender(chat)
       // The route takes no output for a call that has ended, so the page must not show one.
-      if (hasLateOutput && !this.#request) this.#markStale()
+      if (hasDiscarded || (hasLateOutput && !this.#request)) this.#markStale()
       if (hasDiscarded) this.#publish()
     } else {
       // This page must not act on what was true when the last one left.

@@ -44,10 +44,13 @@ export class ChatView {
     const rendered = Array.isArray(chat.messages) ? chat.messages : chat.messages.value
     const missing = this.outbox.unsentIds.filter(id => !findIn(rendered, id))
     if (missing.length > 0) this.#forgetRemoved()
+    const discarded = new Set(missing.filter(id => !this.outbox.has(id)))
+    // An unsent edit has the id of a stored question, and discarding it is no cut.
+    this.questions.remove(discarded)
 
     const outputs = this.#failedCalls.size === 0 ? [] : rendered.flatMap(outputCallKeys)
     return {
-      hasDiscarded: missing.some(id => !this.outbox.has(id)),
+      hasDiscarded: discarded.size > 0,
       hasLateOutput: outputs.some(key => this.#failedCalls.has(key)),
     }
   }
