@@ -149,6 +149,13 @@ groups:
           severity: critical
         annotations:
           summary: "Events wait far too long for the archive; `starcite status` shows the last cause."
+      - alert: StarciteArchiveUnsuitable
+        expr: "starcite_problem{cause='archive_unsuitable'} > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive cannot store every event; `starcite status` names the remedy."
       - alert: StarciteArchiveConflict
         expr: "starcite_problem{cause='archive_conflict'} > 0"
         for: 5m

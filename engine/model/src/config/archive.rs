@@ -26,9 +26,9 @@ const S3_REGION_DEFAULT: &str = "us-east-1";
 const S3_PREFIX_DEFAULT: &str = "starcite";
 const S3_WRITE_RETRIES_DEFAULT: u32 = 4;
 const S3_WRITE_RETRIES_MAX: u32 = 100;
-/// It names a store for Amazon's tools. Ignoring it would send chats to Amazon, and following it
+/// These name a store for Amazon's tools. Ignoring one would send chats to Amazon, and following it
 /// would move an existing archive.
-const AWS_ENDPOINT_URL_S3: &str = "AWS_ENDPOINT_URL_S3";
+const AWS_ENDPOINTS: [&str; 2] = ["AWS_ENDPOINT_URL_S3", AWS_ENDPOINT_URL.name];
 const DB_POOL_SIZE_DEFAULT: u32 = 10;
 const DB_POOL_SIZE_MAX: u32 = 1_000;
 const DB_BATCH_ROWS_DEFAULT: u32 = 1_000;
@@ -444,16 +444,14 @@ impl<'a> Needed<'a> {
     }
 
     fn s3_endpoint(&self) -> Result<Option<Box<str>>, Problem> {
-        let of_amazons_tools = self.reader.0.get(AWS_ENDPOINT_URL_S3);
-        match self.reader.get(&S3_ENDPOINT) {
-            None if of_amazons_tools.is_some_and(|value| !value.trim().is_empty()) => {
-                Err(Problem(format!(
-                    "{AWS_ENDPOINT_URL_S3} is set, but without {0} the archive is in Amazon S3; \
-                     set {0} to the store that has the archive, or remove {AWS_ENDPOINT_URL_S3}",
-                    S3_ENDPOINT.name
-                )))
-            }
-            own => own.map(endpoint).transpose(),
+        let is_set = |name: &&str| self.reader.0.get(*name).is_some_and(|it| !it.trim().is_empty());
+        match (self.reader.get(&S3_ENDPOINT), AWS_ENDPOINTS.into_iter().find(is_set)) {
+            (None, Some(name)) => Err(Problem(format!(
+                "{name} is set, but without {0} the archive is in Amazon S3; set {0} to the store \
+                 that has the archive, or remove {name}",
+                S3_ENDPOINT.name
+            ))),
+            (own, _) => own.map(endpoint).transpose(),
         }
     }
 

@@ -126,15 +126,17 @@ fn endpoints() {
 
 #[test]
 fn the_endpoint_of_amazons_tools_is_neither_ignored_nor_followed() {
-    let theirs = ("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:81");
-    let alone = [&BUCKET[..], &[theirs]].concat();
-    refuses_with(&alone, &[theirs.0, "set STARCITE_S3_ENDPOINT"]);
-    let named = [&alone[..], &[("STARCITE_ARCHIVE_ADAPTER", "s3")]].concat();
-    refuses_with(&named, &[theirs.0]);
+    for name in ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"] {
+        let theirs = (name, "http://127.0.0.1:81");
+        let alone = [&BUCKET[..], &[theirs]].concat();
+        refuses_with(&alone, &[name, "set STARCITE_S3_ENDPOINT"]);
+        let named = [&alone[..], &[("STARCITE_ARCHIVE_ADAPTER", "s3")]].concat();
+        refuses_with(&named, &[name]);
 
-    let beside_ours = [&alone[..], &[("STARCITE_S3_ENDPOINT", "http://127.0.0.1:82")]].concat();
-    assert_eq!(warnings(&beside_ours), [""; 0]);
-    assert_eq!(warnings(&[theirs]), [""; 0]);
+        let beside_ours = [&alone[..], &[("STARCITE_S3_ENDPOINT", "http://127.0.0.1:82")]].concat();
+        assert_eq!(warnings(&beside_ours), [""; 0]);
+        assert_eq!(warnings(&[theirs]), [""; 0]);
+    }
 }
 
 #[test]

@@ -18,6 +18,7 @@ const ROLE: [Setting; 2] =
     [("AWS_WEB_IDENTITY_TOKEN_FILE", "token"), ("AWS_ROLE_ARN", "arn:aws:iam::1:role/a")];
 const FILE: Setting = ("AWS_SHARED_CREDENTIALS_FILE", "credentials");
 const CONTAINER: Setting = (FULL, "http://127.0.0.1:81/hunter2");
+const STORE: Setting = ("STARCITE_S3_ENDPOINT", "http://minio:9000");
 const INSTANCE: Setting = (SOURCE, "instance");
 
 fn with_bucket<'a>(variables: &[Setting<'a>]) -> Vec<Setting<'a>> {
@@ -98,7 +99,6 @@ fn variables_of_other_sources_are_left_to_other_programs() {
         (FULL, "?"),
         ("AWS_EC2_METADATA_DISABLED", "?"),
         ("AWS_STS_REGIONAL_ENDPOINTS", "?"),
-        ("AWS_ENDPOINT_URL", "http://127.0.0.1:81"),
         ("AWS_ENDPOINT_URL_SQS", "?"),
     ];
     let all = [&KEYS[..], &others].concat();
@@ -130,8 +130,8 @@ fn the_address_of_sts() {
         (&[legacy, (region, "eu-west-1")], "https://sts.amazonaws.com/"),
         (&[legacy, (region, "cn-north-1")], "https://sts.cn-north-1.amazonaws.com.cn/"),
         (&[legacy, (region, "us-gov-west-1")], "https://sts.us-gov-west-1.amazonaws.com/"),
-        (&[general, (region, "auto")], "http://minio:9000/"),
-        (&[general, ("AWS_ENDPOINT_URL_STS", "https://sts:4223/a")], "https://sts:4223/a"),
+        (&[general, STORE, (region, "auto")], "http://minio:9000/"),
+        (&[general, STORE, ("AWS_ENDPOINT_URL_STS", "https://sts:4223/a")], "https://sts:4223/a"),
     ];
     for (variables, expected) in cases {
         let S3Credentials::WebIdentity(identity) = s3(&[&ROLE, variables].concat()).credentials
@@ -153,7 +153,7 @@ fn bad_settings_of_a_role() {
         ("AWS_ENDPOINT_URL_STS", "sts:443"),
         ("AWS_ENDPOINT_URL", "https://me:hunter2@sts"),
     ] {
-        refuses_last(&[ROLE[0], ROLE[1], bad]);
+        refuses_last(&[ROLE[0], ROLE[1], STORE, bad]);
     }
     let mode = ("AWS_STS_REGIONAL_ENDPOINTS", "global");
     refuses_with(&with_bucket(&[ROLE[0], ROLE[1], mode]), &[mode.0, "one of regional, legacy"]);
