@@ -2,7 +2,7 @@
 //! was sent.
 //!
 //! A body is parsed once, in place, and no tree of values is built. If a name occurs twice, the
-//! last value counts. Unknown fields are skipped, and [`names`](crate::names) refuses them.
+//! last value counts. Unknown fields are skipped, and left to the route to refuse.
 
 pub mod error;
 mod fields;

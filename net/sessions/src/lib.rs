@@ -2,8 +2,8 @@
 //!
 //! In reading order: [`route`] matches requests to an API's table; [`auth`] authenticates callers,
 //! and [`audit`] logs what they delete and what they are refused; [`client`] sends their requests
-//! to shards; [`input`] and [`json`] parse what they send; [`names`], [`event`] and [`session`]
-//! validate it; [`append`], [`creation`] and [`deletion`] change sessions; [`events_page`] reads
+//! to shards; [`input`] and [`json`] parse what they send, [`event`] and [`session`] validate it;
+//! [`append`], [`creation`] and [`deletion`] change sessions; [`events_page`] reads
 //! a page through a [`view`], [`follow`] reads live, and [`changes`] watches many sessions;
 //! [`render`] writes JSON.
 //!
@@ -31,7 +31,6 @@ pub mod input;
 pub mod json;
 pub mod life;
 pub mod meters;
-pub mod names;
 pub mod notices;
 pub mod openapi;
 pub mod render;

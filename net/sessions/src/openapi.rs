@@ -1,5 +1,7 @@
 //! The parts of the OpenAPI description that all APIs share.
 
+pub mod names;
+
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
@@ -56,15 +58,14 @@ macro_rules! schemas {
 /// Schemas by name, or operations by path.
 pub type Named = Map<String, Value>;
 
-/// What a table of routes does not say about an operation. [`RouteNames`](crate::names::RouteNames)
-/// are derived from it too.
+/// What a table of routes does not say about an operation. Its [`names`] follow from it too.
 #[derive(Debug, Default)]
 pub struct Details {
-    pub(crate) parameters: Vec<Value>,
+    parameters: Vec<Value>,
     body: Option<Value>,
-    pub(crate) has_members_in_query: bool,
-    pub(crate) unread_parameters: Vec<&'static str>,
-    pub(crate) unread_members: &'static [&'static str],
+    has_members_in_query: bool,
+    unread_parameters: Vec<&'static str>,
+    unread_members: &'static [&'static str],
     status: u16,
     content: Option<Value>,
     also: Vec<(u16, &'static str)>,
@@ -144,7 +145,7 @@ impl Details {
     }
 
     /// The schema of the body, if that is JSON.
-    pub(crate) fn json_body(&self) -> Option<&Value> {
+    fn json_body(&self) -> Option<&Value> {
         self.body.as_ref()?["content"]["application/json"].get("schema")
     }
 

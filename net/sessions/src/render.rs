@@ -16,7 +16,6 @@ use model::limits::{LIST_LIMIT_DEFAULT, PAGE_BYTES_MAX};
 use model::run::{LinesReply, RunRecord};
 use runtime::{reactor, rt};
 
-use crate::deletion::receipt::Erasure;
 use crate::events_page::Page;
 use crate::session::write_place;
 
@@ -201,8 +200,16 @@ pub fn deleted(deletion: &Deletion) -> Bytes {
     out.into()
 }
 
-/// What became of a deleted session, and which forks have some of its events. `name` gives the
-/// names of nodes.
+/// The members that the receipts of deletions and redactions have in common.
+#[derive(Debug)]
+pub struct Erasure {
+    pub erased_at: Option<Micros>,
+    pub waiting_for: Vec<String>,
+    /// The sessions that still show the text, and an archive that keeps old versions of it.
+    pub kept_by: Vec<String>,
+}
+
+/// What became of a deleted session.
 pub fn deletion(deletion: &Deletion, erasure: &Erasure) -> Bytes {
     let Deletion { session, created_at, deleted_at, .. } = deletion;
     let Erasure { erased_at, waiting_for, kept_by } = erasure;

@@ -8,8 +8,8 @@ use hyper::Method;
 use hyper::header::{IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, UPGRADE};
 use model::error::Code;
 use sessions::Input;
-use sessions::names::{Names, RouteNames};
 use sessions::openapi::Details;
+use sessions::openapi::names::{Names, RouteNames};
 
 use crate::native::openapi::{schemas, socket_parameters};
 use crate::native::routes::{self, Operation, ROUTES};

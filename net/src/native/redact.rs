@@ -10,9 +10,9 @@ use model::life::Life;
 use model::redaction::Receipt;
 use serde_json::{Value, json};
 use sessions::auth::callers::Pool;
-use sessions::deletion::receipt::Erasure;
 use sessions::deletion::redaction::{self, Forks, Report};
 use sessions::json::Fields;
+use sessions::render::Erasure;
 use sessions::{Client, input, render, session};
 
 use crate::native::names;

@@ -10,7 +10,6 @@ pub(crate) mod deletion;
 pub(crate) mod demo;
 pub(crate) mod directory;
 pub(crate) mod disk;
-pub(crate) mod firefox;
 pub(crate) mod http;
 pub(crate) mod issuer;
 pub(crate) mod load;

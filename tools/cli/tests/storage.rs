@@ -1,6 +1,5 @@
 //! Stored data: disks, memory, crashes, archives, backups, and the directories of releases.
 
-mod archive_directory;
 mod archive_faults;
 mod archive_lives;
 mod archive_progress;

@@ -9,16 +9,9 @@ use model::life::Life;
 
 use super::keeping_forks;
 use crate::auth::callers::Pool;
-use crate::{Client, Shared, render};
-
-/// The members that the receipts of deletions and redactions have in common.
-#[derive(Debug)]
-pub struct Erasure {
-    pub erased_at: Option<Micros>,
-    pub waiting_for: Vec<String>,
-    /// The sessions that still show the text, and an archive that keeps old versions of it.
-    pub kept_by: Vec<String>,
-}
+use crate::client::Client;
+use crate::render::{self, Erasure};
+use crate::shared::Shared;
 
 impl Erasure {
     /// Completes what a shard knows of an erasure with what only the archive's store knows.

@@ -10,7 +10,7 @@ use serde_json::json;
 use services::node_packages;
 
 use crate::harness::TIMEOUT;
-use crate::harness::firefox::Firefox;
+use crate::harness::browser::firefox::Firefox;
 use crate::harness::server::Server;
 use crate::harness::session::{Api, loose};
 

@@ -70,7 +70,7 @@ fn provider_packages() -> PathBuf {
         "@anthropic-ai/sdk@1.25.0",
         "ai@7.1.27",
         "@ai-sdk/openai@4.0.145",
-        "@ai-sdk/react@4.0.217",
+        "@ai-sdk/react@4.0.219",
         "react@19.3.1",
         "react-dom@19.3.1",
         "zod@4.7.4",

@@ -1,5 +1,7 @@
 //! Headless Chromium, controlled by the DevTools protocol.
 
+pub(crate) mod firefox;
+
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

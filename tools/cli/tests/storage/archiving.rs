@@ -1,5 +1,6 @@
 //! Committed events are archived while appends continue, through crashes and restarts.
 
+mod directory;
 mod encoding;
 mod shared_database;
 

@@ -12,9 +12,9 @@ use model::json::lossy_text;
 use model::limits::JSON_DEPTH_MAX;
 use serde_json::Value;
 
+use super::{Details, Named};
 use crate::json::scan::scan;
 use crate::json::{FieldSet, JsonFields, error, is_object};
-use crate::openapi::{Details, Named};
 
 /// Credentials, which the gate reads before a route does.
 const CREDENTIALS: [&str; 2] = ["access_token", "api_key"];

@@ -5,9 +5,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::test_archive::{Archive, Ended, for_each_layout};
 use crate::harness::deletion::AT_ONCE;
 use crate::harness::server::{Server, starcite};
+use crate::storage::test_archive::{Archive, Ended, for_each_layout};
 
 for_each_layout! {
     what_a_server_creates_is_private
