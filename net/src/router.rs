@@ -138,10 +138,11 @@ impl Handler for Router {
         let is_read =
             method == Method::GET && !matches!(found, Ok(Found::Own(_) | Found::Operator(_)));
         let mut content = Content::Any;
-        let handled = if self.is_foreign(&request, summary) {
-            Err(self.refuse_foreign(connection, &request))
-        } else if method == Method::OPTIONS {
+        // A foreign page passes its preflight, so that it can read why its request is refused.
+        let handled = if method == Method::OPTIONS {
             Ok(reply::preflight(request.headers()))
+        } else if self.is_foreign(&request, summary) {
+            Err(self.refuse_foreign(connection, &request))
         } else if connection.link.is_abandoned() {
             let cause = "the client closed its connection while the node was paused";
             Err(Problem::because(Code::RequestTimeout, cause))

@@ -9,10 +9,8 @@ use crate::harness::tokens::{OWN_TOKENS, backend_token, with};
 const FOREIGN: &str = "https://news.example";
 
 /// What a page would send to each API, and the status of success. `diary` is a session.
-fn requests() -> [(Request, u16); 10] {
-    let preflight = Request::new("OPTIONS", "/v1/sessions/diary");
+fn requests() -> [(Request, u16); 9] {
     [
-        (preflight.header("access-control-request-method", "DELETE"), 204),
         (Request::get("/v1/sessions"), 200),
         (Request::get("/v1/sessions/diary/events"), 200),
         (Request::get("/v1/sessions/diary/tail").upgrade(), 101),
@@ -56,9 +54,8 @@ fn a_server_without_tokens_refuses_the_pages_of_other_sites() {
 fn a_server_with_tokens_accepts_every_origin() {
     let server = Server::start_with(&OWN_TOKENS);
     let token = backend_token(&server, "api");
-    for (request, status) in &requests()[..2] {
-        let response = server.api().call(&with(&token, request.clone().header("origin", FOREIGN)));
-        assert_eq!(response.status, *status, "{request:?}");
-        response.is_readable_from_any_origin();
-    }
+    let request = Request::get("/v1/sessions").header("origin", FOREIGN);
+    let response = server.api().call(&with(&token, request));
+    response.expect(200);
+    response.is_readable_from_any_origin();
 }
