@@ -34,7 +34,7 @@ const WAIT_MS: u64 = 30_000;
 const WAIT_MEMBERS_MS: u64 = 600_000;
 
 /// Selects the server.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Args)]
 pub(crate) struct LocalServer {
     /// The server's data directory, which contains its address and token. Defaults to the directory
     /// that `serve` would use, or to the directory that `dev` created here.

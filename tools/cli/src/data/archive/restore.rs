@@ -92,8 +92,10 @@ struct Restoring<'a> {
     attached_runs: AtomicU64,
     /// Whether the archive lacks events that a fork shared with its origin.
     has_partial_fork: AtomicBool,
-    /// The sessions that were skipped because they have expired.
-    expired: Mutex<Vec<NumberedLife>>,
+    /// The sessions that were skipped because they have expired, and when they did.
+    expired: Mutex<Vec<(NumberedLife, Micros)>>,
+    /// The newest activity of the archive's sessions, in microseconds.
+    active_at: AtomicU64,
 }
 
 impl Restore {
@@ -114,7 +116,7 @@ impl Restore {
         }
         let restoring = Restoring {
             source,
-            target: Target::new(self.server.clone().console()?, self.deleted),
+            target: Target::new(self.server.console()?, self.deleted),
             marks: Marks::of_restore(source),
             progress: Progress::new("restore"),
             run_wait_seconds: self.run_wait,
@@ -123,6 +125,7 @@ impl Restore {
             attached_runs: AtomicU64::new(0),
             has_partial_fork: AtomicBool::new(false),
             expired: Mutex::default(),
+            active_at: AtomicU64::new(0),
         };
         if self.take_over {
             restoring.claimant().take_over()?;
@@ -164,7 +167,7 @@ impl Restore {
         }
         sum.complete()?;
         if self.all {
-            let expired = restoring.erasable_expired(&self.server.console()?)?;
+            let expired = restoring.erasable_expired();
             restoring.clean_up(&[listed.keepers, expired].concat())?;
             restoring.await_recheck()?;
         }
@@ -284,10 +287,11 @@ impl Restoring<'_> {
         (row, generation): (&SessionRow, u64),
         expires_at: Option<Micros>,
     ) -> bool {
+        self.active_at.fetch_max(row.active_at().0, Ordering::Relaxed);
         let has_expired = sender.skips_expired(&row.id, expires_at);
-        if has_expired {
+        if let Some(time) = expires_at.filter(|_| has_expired) {
             let life = NumberedLife::of(row, 0).with_generation(generation);
-            self.expired.lock().unwrap_or_else(PoisonError::into_inner).push(life);
+            self.expired.lock().unwrap_or_else(PoisonError::into_inner).push((life, time));
         }
         has_expired
     }

@@ -171,6 +171,9 @@ fn check_expired(archive: &Archive) {
     thread::sleep(Duration::from_secs(ttl_seconds));
 
     let new = archive.start(&[]);
+    archive.restore(&new, &[]).says(0, "expired sessions: this machine's clock may be wrong");
+    chat(&new, "later", "the later text");
+    archive.await_records(&new, &["later"]);
     archive.restore(&new, &["--run-wait", "3600"]).says(0, "expired sessions: a backup may");
     assert!(archive.has_text("the expired text"));
     archive.restore(&new, &[]).says(0, &format!("session {id} was not restored: it expired"));

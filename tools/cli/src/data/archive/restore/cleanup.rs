@@ -8,7 +8,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use model::ending::NumberedLife;
-use model::health::Cause;
 use net::{IMPORT_BATCH_SESSIONS_MAX, PositionQuery};
 
 use super::ownership::Access;
@@ -16,34 +15,34 @@ use super::{RUN_WAIT_SECONDS, Restoring};
 use crate::base::failure::Failure;
 use crate::base::{output, parallel};
 use crate::data::export_format::now;
-use crate::operate::ops::Console;
 
 /// Each node looks for the sessions that it has reported as missing at least every ten seconds.
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Restoring<'_> {
-    /// The skipped sessions, if their expiry is certain. No node would ever erase them.
-    pub(super) fn erasable_expired(&self, console: &Console) -> Result<Vec<NumberedLife>, Failure> {
-        let expired = self.expired.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if expired.is_empty() {
-            return Ok(expired);
-        }
-
-        let causes = console.overview()?.causes;
-        let doubt = if causes.iter().any(|row| row.cause == Cause::ClockWrong.name()) {
-            "a node's clock is wrong; correct it"
-        } else if self.run_wait_seconds > RUN_WAIT_SECONDS {
-            "a backup may have renewed them; import it"
+    /// The skipped sessions whose expiry is certain. No node would ever erase them.
+    ///
+    /// This machine's clock may be wrong, so a server's clock must agree: the archive must have
+    /// activity from after the expiry.
+    pub(super) fn erasable_expired(&self) -> Vec<NumberedLife> {
+        let expired = self.expired.lock().unwrap_or_else(PoisonError::into_inner);
+        let (certain_until, doubt) = if self.run_wait_seconds > RUN_WAIT_SECONDS {
+            (0, "a backup may have renewed them; after its import")
         } else {
-            return Ok(expired);
+            let doubt = "this machine's clock may be wrong; once a new session is archived";
+            (self.active_at.load(Ordering::Relaxed), doubt)
         };
-        let count = expired.len();
-        output::note(&format!(
-            "the archive keeps {count} expired sessions: {doubt}, and run `archive restore --all` \
-             again"
-        ));
-        Ok(Vec::new())
+
+        let certain = expired.iter().filter(|(_, time)| time.0 <= certain_until);
+        let certain: Vec<NumberedLife> = certain.map(|(life, _)| life.clone()).collect();
+        if let count @ 1.. = expired.len() - certain.len() {
+            output::note(&format!(
+                "the archive keeps {count} expired sessions: {doubt}, run `archive restore --all` \
+                 again to erase them"
+            ));
+        }
+        certain
     }
 
     /// Runs after every session of the archive was restored. Erases the `skipped` ones, unless the
