@@ -2,7 +2,7 @@
 //!
 //! A fork names only its own origin. Before a fork with forks is deleted, a hidden session without
 //! events takes its place among the forks of its origin. The id of this bridge names the deleted
-//! life. The bridge is deleted with the last fork that it leads to.
+//! life. The request that deletes the last fork that a bridge leads to deletes the bridge too.
 //!
 //! No request is there when a fork expires. Such a fork gets its bridge as soon as it has both an
 //! expiry and a fork.
@@ -72,16 +72,28 @@ async fn create(client: &Client<'_>, fork: &SessionRow) -> Result<(), Problem> {
     }
 }
 
-/// Deletes the bridges that led only to a fork that is deleted now.
+/// Deletes the bridges that led only to a fork that is deleted now, and one that it got in advance.
 pub(super) async fn prune(client: &Client<'_>, fork: &SessionRow) -> Result<(), Problem> {
-    let (server, mut origin) = (client.as_server(), fork.forked_from.clone());
+    remove_if_unused(client, fork.life()).await?;
+    let mut origin = fork.forked_from.clone();
     while let Some(life) = origin.map(|origin| origin.life())
-        && let Some(bridge) = holder(client, &id(&life)).await?
-        && !keeping_forks::may_exist(&client.shared.gateway, life).await
+        && let Some(bridge) = remove_if_unused(client, life).await?
     {
-        let created_at = Some(bridge.created_at.0);
-        server.ask(Delete { session: bridge.id, created_at, life: 0, at: 0 }).await?;
         origin = bridge.forked_from;
     }
     Ok(())
+}
+
+/// Deletes the bridge of a fork that has no forks, and returns it.
+async fn remove_if_unused(
+    client: &Client<'_>,
+    fork: Life,
+) -> Result<Option<Box<SessionRow>>, Problem> {
+    let Some(bridge) = holder(client, &id(&fork)).await? else { return Ok(None) };
+    if keeping_forks::may_exist(&client.shared.gateway, fork).await {
+        return Ok(None);
+    }
+    let (session, created_at) = (bridge.id.clone(), Some(bridge.created_at.0));
+    client.as_server().ask(Delete { session, created_at, life: 0, at: 0 }).await?;
+    Ok(Some(bridge))
 }
