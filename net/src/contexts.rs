@@ -22,7 +22,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use fields::{elements, whole};
 use http::ws::{Allowance, Handshake};
-use http::{Excerpt, Handled, Params, Problem, Request, reply};
+use http::{Handled, Params, Problem, Request, reply};
 use hyper::StatusCode;
 use message::{Rules, refuse};
 use model::call::{self, Call};
@@ -122,10 +122,6 @@ impl Api<'_> {
     async fn erase(&self, query: &Params) -> Handled {
         let (client, id) = (&self.client, self.id.clone());
         client.caller.may_use_contexts()?;
-        if let Some(name) = query.keys().find(|name| *name != "created_at") {
-            let why = format!("`{}` is no parameter; only `created_at` is", Excerpt(name));
-            return Err(refuse(Code::InvalidParameter, why));
-        }
         let created_at = session::created_at(query)?;
         let missing = match self.kind {
             Kind::Context => Code::ContextNotFound,

@@ -53,10 +53,10 @@ macro_rules! members {
                 }
             }
 
-            /// These fields, with the known ones of `below` where a field is absent.
+            /// These fields, with the known ones of `below` where a field is absent or `null`.
             pub(crate) fn over(self, below: JsonFields<'a>) -> JsonFields<'a> {
                 JsonFields {
-                    $($field: self.$field.or(below.$field),)*
+                    $($field: given(self.$field).or(below.$field).or(self.$field),)*
                     present: FieldSet(self.present.0 | below.present.0),
                     unknown: self.unknown,
                 }

@@ -12,7 +12,8 @@ use model::ids::SessionId;
 use model::limits::{CONTEXT_ID_BYTES_MAX, MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX};
 use serde_json::json;
 use sessions::audit::{Actor, Entry};
-use sessions::openapi::{Details, count, integer, parameter, time};
+use sessions::openapi::names::{RouteNames, check_headers};
+use sessions::openapi::{Details, Named, count, integer, parameter, time};
 use sessions::route::{head_as_get, resolve, segments};
 use sessions::{Client, Input, audit, input};
 
@@ -97,13 +98,30 @@ pub(crate) async fn serve(
     reply.map_err(rate_limited)
 }
 
+/// No client of the older APIs sends this operation, so it is as strict as the sessions API.
+async fn refuse_unknown_names(
+    api: &Api<'_>,
+    operation: Operation,
+    request: Request,
+) -> Result<(), Problem> {
+    let details = details(operation).expect("the operation is described");
+    let names = RouteNames::of(&details, &Named::new());
+    check_headers(&request)?;
+    names.query.check_query(request.uri().query().unwrap_or_default())?;
+    names.body.check_body(Input::read(api.client.connection, request).await?.body())
+}
+
 async fn handle(api: &Api<'_>, operation: Operation, request: Request) -> Handled {
     use Operation as O;
     let query = || input::query(&request);
     match operation {
         O::ReadContext | O::ReadConversation => api.read().await,
         O::DeleteContext | O::DeleteConversation => api.delete().await,
-        O::EraseContext | O::EraseConversation => api.erase(&query()?).await,
+        O::EraseContext | O::EraseConversation => {
+            let query = query()?;
+            refuse_unknown_names(api, operation, request).await?;
+            api.erase(&query).await
+        }
         O::SearchContexts => unreachable!("it names no context, and the caller serves it"),
         O::ReadContextMessages | O::ReadConversationMessages => api.messages(&query()?).await,
         O::ReadNewestContextMessages | O::ReadNewestConversationMessages => {

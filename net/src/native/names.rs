@@ -2,14 +2,14 @@
 
 use std::sync::LazyLock;
 
-use http::headers::{IDEMPOTENCY_KEY, Summary};
+use http::headers::Summary;
 use http::{Connection, Problem, Request, sse};
 use hyper::Method;
-use hyper::header::{IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, UPGRADE};
+use hyper::header::UPGRADE;
 use model::error::Code;
 use sessions::Input;
 use sessions::openapi::Details;
-use sessions::openapi::names::{Names, RouteNames};
+use sessions::openapi::names::{Names, RouteNames, check_headers};
 
 use crate::native::openapi::{schemas, socket_parameters};
 use crate::native::routes::{self, Operation, ROUTES};
@@ -93,26 +93,4 @@ pub(super) async fn check_unread_body(
     let mut taken = Request::new(std::mem::take(request.body_mut()));
     taken.headers_mut().clone_from(request.headers());
     input(connection, operation, taken).await.map(drop)
-}
-
-#[cold]
-fn check_headers(request: &Request) -> Result<(), Problem> {
-    const CONDITIONS: &str = "use `expected_seq`, `expected_version` or `created_at`";
-    let mut refused = vec![
-        (IDEMPOTENCY_KEY, "Idempotency-Key", "use the member `idempotency_key`"),
-        (IF_MATCH, "If-Match", CONDITIONS),
-    ];
-    // Caches add these to reads, for which a whole response is always right.
-    if !request.method().is_safe() {
-        refused.push((IF_NONE_MATCH, "If-None-Match", CONDITIONS));
-        refused.push((IF_UNMODIFIED_SINCE, "If-Unmodified-Since", CONDITIONS));
-    }
-
-    match refused.into_iter().find(|(header, ..)| request.headers().contains_key(header)) {
-        Some((_, name, advice)) => {
-            let cause = format_args!("the header `{name}` has no effect here; {advice}");
-            Err(Problem::because(Code::InvalidParameter, cause))
-        }
-        None => Ok(()),
-    }
 }

@@ -109,7 +109,7 @@ fn refusals_come_in_the_contracts_order() {
         ("POST", "/v1/sessions/s/archive", "{", 400, "invalid_json"),
         ("POST", "/v1/sessions/%ff/archive", "", 400, "invalid_session_id"),
         ("GET", "/v1/sessions?limit=0", "", 400, "invalid_limit"),
-        ("GET", "/v1/sessions?a=%zz", "", 400, "invalid_parameters"),
+        ("GET", "/v1/sessions?cursor=%zz", "", 400, "invalid_parameters"),
         ("GET", "/v1/sessions/s/tail?cursor=bad", "", 400, "invalid_websocket_upgrade"),
         ("DELETE", "/v1/sessions/none", "", 404, "session_not_found"),
         ("PUT", "/v1/sessions/s", "", 404, "not_found"),

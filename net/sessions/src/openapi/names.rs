@@ -5,8 +5,10 @@
 use std::borrow::Cow;
 
 use http::body::unmarked;
+use http::headers::IDEMPOTENCY_KEY;
 use http::params::percent_decode;
-use http::{Excerpt, Problem};
+use http::{Excerpt, Problem, Request};
+use hyper::header::{IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use model::error::Code;
 use model::json::lossy_text;
 use model::limits::JSON_DEPTH_MAX;
@@ -211,5 +213,31 @@ impl Names {
         let name = Excerpt(name);
         let cause = format_args!("the {kind} `{name}` is unknown; this request takes {offered}");
         Problem::because(Code::InvalidParameter, cause)
+    }
+}
+
+/// Refuses the headers that would set a condition.
+///
+/// # Errors
+/// `InvalidParameter`.
+#[cold]
+pub fn check_headers(request: &Request) -> Result<(), Problem> {
+    const CONDITIONS: &str = "use `expected_seq`, `expected_version` or `created_at`";
+    let mut refused = vec![
+        (IDEMPOTENCY_KEY, "Idempotency-Key", "use the member `idempotency_key`"),
+        (IF_MATCH, "If-Match", CONDITIONS),
+    ];
+    // Caches add these to reads, for which a whole response is always right.
+    if !request.method().is_safe() {
+        refused.push((IF_NONE_MATCH, "If-None-Match", CONDITIONS));
+        refused.push((IF_UNMODIFIED_SINCE, "If-Unmodified-Since", CONDITIONS));
+    }
+
+    match refused.into_iter().find(|(header, ..)| request.headers().contains_key(header)) {
+        Some((_, name, advice)) => {
+            let cause = format_args!("the header `{name}` has no effect here; {advice}");
+            Err(Problem::because(Code::InvalidParameter, cause))
+        }
+        None => Ok(()),
     }
 }

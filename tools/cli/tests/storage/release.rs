@@ -239,7 +239,7 @@ fn cluster_is_complete_and_usable(version: &str) {
         until("it has repacked", || metric(&node.api(), "starcite_chunks_to_repack") == 0.0);
     }
     let api = cluster.nodes[0].api();
-    api.post("/v1/sessions/old-1/redact", &json!({"from": 1, "to": 1})).expect(200);
+    api.post("/v1/sessions/old-1/redact?forks=true", &json!({"from": 1, "to": 1})).expect(200);
     assert_eq!(api.events("old-1")[0]["payload"].get("fill"), None);
 }
 

@@ -138,10 +138,10 @@ fn a_run_ends_with_any_text_as_its_reason() {
     let id = api.session("reason");
     let stored = |reason: &str| {
         let run = begin(&api, &id, &json!({}));
-        let body = format!(r#"{{"status":"failed","reason":"{reason}"}}"#);
-        for what in ["stop", "end"] {
+        for (what, status) in [("stop", ""), ("end", r#""status":"failed","#)] {
+            let body = format!(r#"{{{status}"reason":"{reason}"}}"#);
             let request = Request::post(&format!("/v1/sessions/{id}/runs/{run}/{what}"));
-            api.call(&request.json_text(body.as_str())).expect(200);
+            api.call(&request.json_text(body)).expect(200);
         }
         api.events(&id).pop().unwrap()["payload"]["reason"].take()
     };

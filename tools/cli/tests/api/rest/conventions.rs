@@ -204,6 +204,9 @@ fn parameters_come_from_body_query_and_path() {
     let row = api.post(&format!("/v1/sessions?id={id}"), &json!({"id": other})).expect(201);
     assert_eq!(row["id"], other, "the body wins over the query");
     let mut body = loose("whither");
+    body["expected_seq"] = Value::Null;
+    api.post(&format!("/v1/sessions/{id}/append?expected_seq=9"), &body)
+        .refused(409, "expected_seq_conflict");
     body["id"] = json!(other);
     api.append(&id, &body).refused(400, "invalid_parameter");
     assert_eq!([&id, &other].map(|id| api.events(id).len()), [0, 0], "only the path has an id");

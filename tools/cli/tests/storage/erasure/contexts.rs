@@ -80,6 +80,9 @@ fn beside_tokens_the_api_key_erases_them_and_no_session() {
         assert_eq!(erase(path), 404, "{path}");
     }
     assert_eq!(erase("conversations/old/erase?dry_run=true"), 400);
+    let request = || Request::post("/v1/conversations/old/erase");
+    assert_eq!(status(&server, request().json(&json!({"dry_run": true}))), 400);
+    assert_eq!(status(&server, request().header("if-match", "\"9\"")), 400);
     api.call(&with(&backend, Request::get("/v1/sessions/stays"))).expect(200);
 
     delete(&server, "user=ann", &[token, KEY]).says(0, "\"old\"");
