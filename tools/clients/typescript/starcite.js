@@ -1240,19 +1240,44 @@ function checkOwners(owners) {
 // src/core/chunks.js
 // Understands the parts of an answer, which may be a provider's chunks.
 
-/** The types of chunks that carry no answer, although some have a text. */
+/** The types of chunks whose `delta` is a piece of the answer. */
+const ANSWER_DELTAS = [
+  // OpenAI's Responses and Realtime
+  "response.output_text.delta",
+  "response.text.delta",
+  "response.refusal.delta",
+  "response.output_audio_transcript.delta",
+  "response.audio_transcript.delta",
+  "response.audio.transcript.delta",
+  // AG-UI
+  "TEXT_MESSAGE_CONTENT",
+]
+/** The types of chunks whose text is no answer. */
 const NOT_ANSWER = new RegExp(
   [
     // Any provider's reasoning, and its calls of tools
-    "reasoning|thinking|thought|(^|[._-])(tool|function)",
-    // OpenAI's Responses, which repeat the whole text at their end
-    "^response\\.",
-    // Anthropic
-    "^(message_|content_block_)|^(ping|signature|citation|input_json)$",
-    // The AI SDK
-    "^(start|finish|abort|error|source|file|raw|data|text-start|text-end|message-metadata)(-|$)",
+    "reasoning|thinking|thought|(^|[._-])(tool|function)|^input_json$",
+    // OpenAI's built-in tools, its sound, and its repetition of each whole text
+    "^response\\.(\\w+_call|(output_)?audio\\.delta$|(.+\\.)?done$)",
   ].join("|"),
+  "i",
 )
+/** The types of chunks that only frame an answer. An application's own parts may have them too. */
+const STRUCTURAL = [
+  // OpenAI
+  "response.created response.queued response.in_progress response.completed response.incomplete",
+  "response.failed response.output_item.added response.content_part.added",
+  "response.output_text.annotation.added",
+  // Anthropic
+  "message_start message_delta message_stop content_block_start content_block_delta",
+  "content_block_stop ping signature citation",
+  // The AI SDK
+  "start start-step finish finish-step abort error source source-url source-document file raw",
+  "text-start text-end message-metadata",
+  // AG-UI
+  "RUN_STARTED RUN_FINISHED RUN_ERROR STEP_STARTED STEP_FINISHED TEXT_MESSAGE_START",
+  "TEXT_MESSAGE_END STATE_SNAPSHOT STATE_DELTA MESSAGES_SNAPSHOT",
+].flatMap(line => line.split(" "))
 /** The members of Bedrock's events. */
 const BEDROCK_EVENTS = ["messageStart", "contentBlockStart", "contentBlockStop", "messageStop"]
 
@@ -1262,18 +1287,19 @@ const BEDROCK_EVENTS = ["messageStart", "contentBlockStart", "contentBlockStop",
  * @returns {string | undefined}
  */
 function answerText(part, path) {
-  const { type, delta } = part
+  const { delta } = part
+  const type = asText(part.type) ?? ""
   const own = asText(path.reduce((value, name) => value?.[name], part))
-  if (type === "response.output_text.delta" || type === "response.refusal.delta") {
-    return asText(delta)
-  }
+  if (ANSWER_DELTAS.includes(type)) return asText(delta) ?? own
   if (type === "content_block_delta" && delta?.type === "text_delta") return asText(delta.text)
   if (type === "text-delta") return asText(part.text ?? delta ?? part.textDelta) ?? own
   // Anthropic's helper for Python repeats each delta with a snapshot.
   if (type === "text" && "snapshot" in part) return ""
-  if (part.thought === true || (typeof type === "string" && NOT_ANSWER.test(type))) return ""
+  if (part.thought === true || NOT_ANSWER.test(type)) return ""
   if (Array.isArray(part.candidates)) return textOfBlocks(first(part.candidates)?.content?.parts)
   if (own !== undefined) return own
+  // An application names the AI SDK's data parts itself.
+  if (STRUCTURAL.includes(type) || (type.startsWith("data-") && "data" in part)) return ""
 
   // Mistral's SDK wraps each chunk.
   const choices = part.choices ?? part.data?.choices

@@ -6,17 +6,46 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-#: The types of chunks that carry no answer, although some have a text.
+#: The types of chunks whose `delta` is a piece of the answer.
+ANSWER_DELTAS = {
+    # OpenAI's Responses and Realtime
+    "response.output_text.delta",
+    "response.text.delta",
+    "response.refusal.delta",
+    "response.output_audio_transcript.delta",
+    "response.audio_transcript.delta",
+    "response.audio.transcript.delta",
+    # AG-UI
+    "TEXT_MESSAGE_CONTENT",
+}
+#: The types of chunks whose text is no answer.
 NOT_ANSWER = re.compile(
     # Any provider's reasoning, and its calls of tools
-    r"reasoning|thinking|thought|(^|[._-])(tool|function)"
-    # OpenAI's Responses, which repeat the whole text at their end
-    r"|^response\."
-    # Anthropic
-    r"|^(message_|content_block_)|^(ping|signature|citation|input_json)$"
-    # The AI SDK
-    r"|^(start|finish|abort|error|source|file|raw|data|text-start|text-end|message-metadata)(-|$)"
+    r"reasoning|thinking|thought|(^|[._-])(tool|function)|^input_json$"
+    # OpenAI's built-in tools, its sound, and its repetition of each whole text
+    r"|^response\.(\w+_call|(output_)?audio\.delta$|(.+\.)?done$)",
+    re.IGNORECASE,
 )
+#: The types of chunks that only frame an answer. An application's own parts may have them too.
+STRUCTURAL = {
+    type
+    for line in (
+        # OpenAI
+        "response.created response.queued response.in_progress response.completed response.incomplete",
+        "response.failed response.output_item.added response.content_part.added",
+        "response.output_text.annotation.added",
+        # Anthropic
+        "message_start message_delta message_stop content_block_start content_block_delta",
+        "content_block_stop ping signature citation",
+        # The AI SDK
+        "start start-step finish finish-step abort error source source-url source-document file raw",
+        "text-start text-end message-metadata",
+        # AG-UI
+        "RUN_STARTED RUN_FINISHED RUN_ERROR STEP_STARTED STEP_FINISHED TEXT_MESSAGE_START",
+        "TEXT_MESSAGE_END STATE_SNAPSHOT STATE_DELTA MESSAGES_SNAPSHOT",
+    )
+    for type in line.split()
+}
 #: The members of Bedrock's events.
 BEDROCK_EVENTS = {"messageStart", "contentBlockStart", "contentBlockStop", "messageStop"}
 
@@ -24,9 +53,9 @@ BEDROCK_EVENTS = {"messageStart", "contentBlockStart", "contentBlockStop", "mess
 def answer_text(part: Mapping[str, Any], path: str) -> str | None:
     """The text that a part adds to its answer; `None` if the part has an unknown form. `path` leads to the text in a
     part of the application's own form."""
-    type = part.get("type")
-    if type in ("response.output_text.delta", "response.refusal.delta"):
-        return _text(part, "delta")
+    type = _text(part, "type") or ""
+    if type in ANSWER_DELTAS:
+        return _text(part, "delta", path)
     if type == "content_block_delta" and _at(part, "delta.type") == "text_delta":
         return _text(part, "delta.text")
     if type == "text-delta":
@@ -34,12 +63,15 @@ def answer_text(part: Mapping[str, Any], path: str) -> str | None:
     # Anthropic's helper for Python repeats each delta with a snapshot.
     if type == "text" and "snapshot" in part:
         return ""
-    if part.get("thought") is True or (isinstance(type, str) and NOT_ANSWER.search(type)):
+    if part.get("thought") is True or NOT_ANSWER.search(type):
         return ""
     if isinstance(part.get("candidates"), list):
         return _text_of_blocks(_at(_first(part["candidates"]), "content.parts"))
     if (own := _text(part, path)) is not None:
         return own
+    # An application names the AI SDK's data parts itself.
+    if type in STRUCTURAL or (type.startswith("data-") and "data" in part):
+        return ""
 
     # Mistral's SDK wraps each chunk.
     if isinstance(choices := part.get("choices", _at(part, "data.choices")), list):

@@ -154,6 +154,23 @@ STREAMS: dict[str, list[dict[str, Any]]] = {
         *({"type": "response.output_text.delta", "delta": text} for text in ("Os", "lo")),
         {"type": "response.output_text.done", "text": "Oslo"},
         {"type": "response.function_call_arguments.delta", "delta": "{}"},
+        {"type": "response.mcp_call_arguments.delta", "delta": "{}"},
+        {"type": "response.code_interpreter_call_code.delta", "delta": "1 + 1"},
+    ],
+    "Realtime": [
+        {"type": "response.created", "response": {}},
+        {"type": "response.output_audio.delta", "delta": "UklGRg=="},
+        {"type": "response.output_audio_transcript.delta", "delta": "O"},
+        {"type": "response.audio_transcript.delta", "delta": "s"},
+        {"type": "response.text.delta", "delta": "lo"},
+        {"type": "response.text.done", "text": "Oslo"},
+    ],
+    "AG-UI": [
+        {"type": "RUN_STARTED", "runId": "1"},
+        {"type": "REASONING_MESSAGE_CONTENT", "delta": "Hm"},
+        {"type": "THINKING_TEXT_MESSAGE_CONTENT", "delta": "Hm"},
+        *({"type": "TEXT_MESSAGE_CONTENT", "delta": text} for text in ("Os", "lo")),
+        {"type": "TOOL_CALL_ARGS", "delta": "{}"},
     ],
     "Anthropic": [
         {"type": "message_start", "message": {}},
@@ -163,6 +180,7 @@ STREAMS: dict[str, list[dict[str, Any]]] = {
         block(type="input_json_delta", partial_json="{}"),
     ],
     "AI SDK": [
+        {"type": "data-weather", "data": {}},
         {"type": "reasoning-delta", "id": "0", "text": "Hm"},
         {"type": "text-delta", "id": "1", "text": "Os"},
         {"type": "text-delta", "id": "1", "delta": "lo"},
@@ -203,6 +221,36 @@ def test_an_answer_of_an_unknown_form_is_an_error(starcite: Starcite) -> None:
     with pytest.raises(StarciteError, match=r"invalid_event: the answer at seq 3 .*`join`"):
         chat.turns()
     assert (shown(chat, last=1), shown(chat, join="word")) == (["?b"], ["?a", "Oslo", "?b"])
+
+
+def answered_with(starcite: Starcite, part: dict[str, str]) -> Session:
+    chat = starcite.create()
+    write(chat, "?a")
+    with chat.run() as run:
+        run.pipe(iter([part]))
+    write(chat, "?b")
+    return chat
+
+
+@pytest.mark.parametrize(
+    ("type", "join"),
+    [
+        ("message_chunk", "content"),
+        ("message_delta", "text"),
+        ("data", "text"),
+        ("data-chunk", "text"),
+        ("response.chunk", "text"),
+        ("response.words.delta", "delta"),
+    ],
+)
+def test_an_own_part_counts_although_its_type_resembles_a_providers(starcite: Starcite, type: str, join: str) -> None:
+    assert shown(answered_with(starcite, {"type": type, join: "Oslo"}), join=join) == ["?a", "Oslo", "?b"]
+
+
+@pytest.mark.parametrize("type", ["message_chunk", "data-chunk", "response.words.delta"])
+def test_a_type_that_only_resembles_a_providers_is_unknown(starcite: Starcite, type: str) -> None:
+    with pytest.raises(StarciteError, match="invalid_event"):
+        answered_with(starcite, {"type": type, "delta": "Oslo"}).turns()
 
 
 @pytest.mark.parametrize(

@@ -139,6 +139,23 @@ const STREAMS = {
     ...["Os", "lo"].map(delta => ({ type: "response.output_text.delta", delta })),
     { type: "response.output_text.done", text: "Oslo" },
     { type: "response.function_call_arguments.delta", delta: "{}" },
+    { type: "response.mcp_call_arguments.delta", delta: "{}" },
+    { type: "response.code_interpreter_call_code.delta", delta: "1 + 1" },
+  ],
+  Realtime: [
+    { type: "response.created", response: {} },
+    { type: "response.output_audio.delta", delta: "UklGRg==" },
+    { type: "response.output_audio_transcript.delta", delta: "O" },
+    { type: "response.audio_transcript.delta", delta: "s" },
+    { type: "response.text.delta", delta: "lo" },
+    { type: "response.text.done", text: "Oslo" },
+  ],
+  "AG-UI": [
+    { type: "RUN_STARTED", runId: "1" },
+    { type: "REASONING_MESSAGE_CONTENT", delta: "Hm" },
+    { type: "THINKING_TEXT_MESSAGE_CONTENT", delta: "Hm" },
+    ...["Os", "lo"].map(delta => ({ type: "TEXT_MESSAGE_CONTENT", delta })),
+    { type: "TOOL_CALL_ARGS", delta: "{}" },
   ],
   Anthropic: [
     { type: "message_start", message: {} },
@@ -148,6 +165,7 @@ const STREAMS = {
     block({ type: "input_json_delta", partial_json: "{}" }),
   ],
   "the AI SDK": [
+    { type: "data-weather", data: {} },
     { type: "reasoning-delta", id: "0", text: "Hm" },
     { type: "text-delta", id: "1", text: "Os" },
     { type: "text-delta", id: "1", delta: "lo" },
@@ -188,4 +206,33 @@ test("an answer of an unknown form is an error, until `join` names its text", as
   await assert.rejects(chat.turns(), { code: "invalid_event", message: /seq 3 .*`join`/ })
   assert.deepEqual(await chat.turns({ last: 1 }), [user("Two")])
   assert.deepEqual((await chat.turns({ join: "word" }))[1], assistant("Oslo"))
+})
+
+/** The turns of a chat whose answer is this part. */
+async function turnsWith(part, options) {
+  const chat = await starcite.create()
+  await ask(chat, "One")
+  await answer(chat, part)
+  await ask(chat, "Two")
+  return chat.turns(options)
+}
+
+test("an application's own part counts, although its type resembles a provider's", async () => {
+  for (const [type, join] of [
+    ["message_chunk", "content"],
+    ["message_delta", "text"],
+    ["data", "text"],
+    ["data-chunk", "text"],
+    ["response.chunk", "text"],
+    ["response.words.delta", "delta"],
+  ]) {
+    const turns = await turnsWith({ type, [join]: "Oslo" }, { join })
+    assert.deepEqual(turns[1], assistant("Oslo"), type)
+  }
+})
+
+test("a type that only resembles a provider's is unknown", async () => {
+  for (const type of ["message_chunk", "data-chunk", "response.words.delta"]) {
+    await assert.rejects(turnsWith({ type, delta: "Oslo" }), { code: "invalid_event" }, type)
+  }
 })
