@@ -160,3 +160,31 @@ for (const type of ["user", "service"]) {
     assert.equal(await post(as("auth0|bob"), {}, asking("chat", "r")), "wrong_owner")
   })
 }
+
+for (const [name, env] of [
+  ["names the type", {}],
+  ["is the id", { STARCITE_AUTH_JWT_PRINCIPAL: "user" }],
+]) {
+  test(`an issuer's user whose \`sub\` ${name} reaches only accepted chats`, async context => {
+    const issuer = await serveWithTokens(context, { ...env, STARCITE_AUTH_JWT_REACH: "tenant" })
+    const as = claims => new Starcite(issuer.server.url, { token: issuer.sign(3600, claims) })
+    const [ann, bob] = ["user:ann", "user:bob"].map(sub => as({ sub }))
+    for (const text of ["a", "b"]) assert.equal(await post(ann, {}, asking("chat", text)), 202)
+    assert.equal(await post(bob, {}, asking("chat", "c")), "wrong_owner")
+
+    const acceptedOwners = [await creatorOf(ann.session("chat"))]
+    assert.equal(await post(bob, { acceptedOwners }, asking("chat", "d")), 202)
+    assert.equal(await post(bob, { anyOwner: true }, asking("chat", "e")), 202)
+    const guest = as({ sub: "user:bob", session_id: "chat" })
+    assert.equal(await post(guest, {}, asking("chat", "f")), 202)
+  })
+}
+
+test("a `session_id` that names a sign-in, as Supabase's does, opens no other chat", async context => {
+  const env = { STARCITE_AUTH_JWT_SESSION_CLAIM: "none", STARCITE_AUTH_JWT_REACH: "tenant" }
+  const issuer = await serveWithTokens(context, env)
+  const as = sub =>
+    new Starcite(issuer.server.url, { token: issuer.sign(3600, { sub, session_id: "sign-in" }) })
+  assert.equal(await post(as("user:ann"), {}, asking("chat", "q")), 202)
+  assert.equal(await post(as("user:bob"), {}, asking("chat", "r")), "wrong_owner")
+})

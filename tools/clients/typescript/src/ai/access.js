@@ -13,8 +13,9 @@ const NEEDS_OWNER =
   'user as `{ owner: { type: "user", id } }`, or `{ anyOwner: true }` after your own check.'
 
 /**
- * Whom a token stands for. With STARCITE_AUTH_JWT_PRINCIPAL, only the server knows the type.
- * @typedef {Partial<Pick<Owner, "type" | "id">>} Holder
+ * Whom a token stands for. With STARCITE_AUTH_JWT_PRINCIPAL, only the server knows the type, and the
+ * whole `sub` is the id. `hosted` has the claims of an issuer's token.
+ * @typedef {Partial<Pick<Owner, "type" | "id">> & { hosted?: { sub: string, sessionId: unknown } }} Holder
  */
 
 export class Access {
@@ -44,7 +45,8 @@ export class Access {
     this.#session = session
     const isBackend = holder?.type === "service"
     /** @type {Owner | undefined} */
-    const self = holder?.id && !isBackend ? { type: "user", ...holder, id: holder.id } : undefined
+    const self =
+      holder?.id && !isBackend ? { type: holder.type ?? "user", id: holder.id } : undefined
     const user = owner ?? self
     this.actor = user && `${user.type}:${user.id}`
     // The server lets only a service name an owner.
@@ -56,7 +58,14 @@ export class Access {
     if (anyOwner === true || !holder) return
     if (owner) this.#accepted = { owner, acceptedOwners }
     else if (isBackend) throw new TypeError(NEEDS_OWNER)
-    else if (!holder.type) [this.#accepted, this.#doubtedId] = [{ owner: self }, holder.id]
+    // Some issuers name a sign-in in `session_id`, which confines the token to nothing.
+    else if (holder.hosted && self?.type === "user" && holder.hosted.sessionId !== session.id) {
+      const { sub } = holder.hosted
+      /** @type {Owner[]} */
+      const others = [{ type: "user", id: sub }, ...(acceptedOwners ?? [])]
+      this.#accepted = { owner: self, acceptedOwners: others }
+      this.#doubtedId = sub
+    }
   }
 
   /**
@@ -93,12 +102,13 @@ const isWrongOwner = error => error instanceof StarciteError && error.code === "
  */
 function holderOf(token) {
   const [kind, encoded] = token.split(".")
-  const { sub, principal_type } = parseClaims(encoded)
+  const { sub, principal_type, session_id } = parseClaims(encoded)
   if (kind === "scb1" || typeof sub !== "string" || sub === "") return { type: "service" }
   if (kind === "scp1") return { type: principal_type, id: sub }
   const [, type, id] = /^(user|agent|service|svc|org):(.+)/s.exec(sub) ?? []
-  if (!type) return { id: sub }
-  return type === "user" || type === "agent" ? { type, id } : { type: "service" }
+  const hosted = { sub, sessionId: session_id }
+  if (!type) return { id: sub, hosted }
+  return type === "user" || type === "agent" ? { type, id, hosted } : { type: "service" }
 }
 
 /** @param {string} encoded JSON in base64url @returns {Record<string, any>} no members if it is not */
