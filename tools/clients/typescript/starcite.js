@@ -4,6 +4,7 @@
 /** @import * as options from "./src/core/options.js" */
 /** @import { JsonObject } from "./types/api.js" */
 /** @import { Receipt } from "./types/api.js" */
+/** @import { BatchEvent } from "./src/core/options.js" */
 /** @import { IssuedToken } from "./types/api.js" */
 
 // src/core/wire.js
@@ -1352,6 +1353,7 @@ const SEARCH_EVENTS = 100
  * @typedef {object} Keyed
  * @property {string} key
  * @property {string[]} events their members, without the key
+ * @property {string | undefined} opening the first event as `openingOf` returns it, if there are more
  * @property {boolean} isBatch
  * @property {number | undefined} run
  * @property {boolean} hasToken
@@ -1364,19 +1366,21 @@ const SEARCH_EVENTS = 100
 
 /** Returns the server's response, or the receipts of the first append. @param {Keyed} append */
 async function appendKeyed(append) {
-  const { key, events, isBatch, run, post } = append
-  const withKey = `${events[0]},${members({ idempotency_key: key })}`
+  const { key, events, opening, isBatch, run, post } = append
+  const withKey = `${opening ?? events[0]},${members({ idempotency_key: key })}`
 
   // Version 0.7.0 sent these keys as producers, so the server does not know them as keys.
   const older = (isBatch || append.hasToken) && (await findAsProducer(append))
   if (older) {
     if (older.metadata?.starcite_run !== run) return firstReceipts(append, older)
+    // The server would let a batch continue a single event of this producer.
+    if (1 < events.length) await firstReceipts(append, older)
     const marks = { producer_id: key, producer_seq: 1 }
     return post(numbered(isBatch ? events : [withKey], key, 1), marks)
   }
 
   // A key for each event would displace the session's other keys. All batches end at one number, so
-  // that a longer one cannot continue a stored one.
+  // that a longer one cannot continue a stored one whose key the session has forgotten.
   const rest = numbered(events.slice(1), key, BATCH_EVENTS + 2 - events.length)
   try {
     return await post([withKey, ...rest], { idempotency_key: key })
@@ -1386,6 +1390,19 @@ async function appendKeyed(append) {
     if (!stored || stored.metadata?.starcite_run === run) throw error
     return firstReceipts(append, stored)
   }
+}
+
+/**
+ * The members of a keyed batch's first event. The server compares only that event by the key, so it
+ * states the batch's size.
+ * @param {BatchEvent} event @param {number} size
+ */
+function openingOf({ payload = {}, ...event }, size) {
+  const own = /** @type {any} */ (event.metadata)?.toJSON?.() ?? event.metadata ?? {}
+  // The server refuses any other metadata.
+  const isObject = typeof own === "object" && !Array.isArray(own)
+  const metadata = isObject ? { ...own, starcite_batch_size: size } : own
+  return members({ ...event, payload, metadata })
 }
 
 /** @param {Keyed} append */
@@ -1628,7 +1645,9 @@ class Writer {
         throw new StarciteError("invalid_event", message, `POST ${this._path}/append`)
       },
     )
-    return this.#enqueue({ events, key, expectedSeq, close, signal, isBatch: true })
+    const opening =
+      key !== undefined && 1 < batch.length ? openingOf(batch[0], batch.length) : undefined
+    return this.#enqueue({ events, opening, key, expectedSeq, close, signal, isBatch: true })
   }
 
   /**
@@ -1656,7 +1675,7 @@ class Writer {
   }
 
   /**
-   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload, pipes?: Set<Pipe> }} Call
+   * @typedef {options.BatchOptions & { events: string[], opening?: string | undefined, isBatch?: boolean, upload?: Upload, pipes?: Set<Pipe> }} Call
    * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
    * @param {Call} call @returns {Promise<Receipt[]>}
    */
@@ -1804,7 +1823,8 @@ class Writer {
   /** The server recognizes a retry by its key, or by the numbers of a producer. @param {Waiting[]} batch */
   async #post(batch) {
     const [call, events] = [batch[0], batch.flatMap(({ events }) => events)]
-    if (call.key === undefined || call.key === null) {
+    // An empty batch has no event to carry its key, and the server refuses it.
+    if (call.key === undefined || call.key === null || events.length === 0) {
       const { id, seq } = this.#producer ?? { id: randomId(), seq: 1 }
       this.#producer = { id, seq: seq + events.length }
       return this.#postEvents(call, numbered(events, id, seq), {
@@ -1815,6 +1835,7 @@ class Writer {
     return appendKeyed({
       key: call.key,
       events,
+      opening: call.opening,
       isBatch: Boolean(call.isBatch),
       run: this.#run,
       hasToken: this._connection.hasToken,

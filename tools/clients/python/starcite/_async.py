@@ -853,9 +853,12 @@ class _AsyncWriter:
         if (key := call.key) is None:
             return await self._post(outbox.batch())
         if (call.is_batch or self._client._has_token) and (older := await self._find_as_producer(call, key)):
-            if run_of(older) == self._run:
-                return await self._post(outbox.batch_as_producer(key))
-            return await self._first_receipts(call, key, older)
+            if run_of(older) != self._run:
+                return await self._first_receipts(call, key, older)
+            # The server would let a batch continue a single event of this producer.
+            if len(call.texts) > 1:
+                await self._first_receipts(call, key, older)
+            return await self._post(outbox.batch_as_producer(key))
         try:
             return await self._post(outbox.batch())
         except StarciteError as error:

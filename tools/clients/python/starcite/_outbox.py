@@ -42,6 +42,12 @@ def _with_key(texts: list[bytes], key: str) -> list[bytes]:
     return [b"%s,%s" % (text[:-1], _encode({"idempotency_key": key})[1:]) for text in texts]
 
 
+def _with_size(event: Mapping[str, Any], size: int) -> Mapping[str, Any]:
+    metadata = {} if event.get("metadata") is None else event["metadata"]
+    # The server refuses any other metadata.
+    return {**event, "metadata": {**metadata, "starcite_batch_size": size}} if isinstance(metadata, dict) else event
+
+
 class PartEncoder:
     """Encodes the events of one stream."""
 
@@ -88,6 +94,8 @@ class Pending(Future):  # type: ignore[type-arg]
         """The server recognizes a retry by `key`. Without one, the outbox is the producer."""
         super().__init__()
         self.texts = [_encode(event) for event in events]
+        #: The first event of a keyed batch. The server compares only that one by the key, so it states the size.
+        self.opening = [_encode(_with_size(events[0], len(events)))] if key is not None and len(events) > 1 else None
         self.key, self.is_batch, self.expected_seq = key, is_batch, expected_seq
         #: Whether it cannot share a request. The server would not recognize a retry of others together with a key.
         self.is_alone = len(events) != 1 or (key, expected_seq) != (None, None)
@@ -237,9 +245,9 @@ class Outbox:
             self._next += len(texts)
             return self._of_producer(texts, self._producer, self._next - len(texts))
         # A key for each event would displace the session's other keys. All batches end at one number, so that a longer
-        # one cannot continue a stored one.
+        # one cannot continue a stored one whose key the session has forgotten.
         rest = _numbered(texts[1:], first.key, BATCH_EVENTS_MAX + 2 - len(texts))
-        return self._request(_with_key(texts[:1], first.key) + rest, {"idempotency_key": first.key})
+        return self._request(_with_key(first.opening or texts[:1], first.key) + rest, {"idempotency_key": first.key})
 
     def batch_as_producer(self, key: str) -> Request:
         """The keyed call that was taken, with its key as the producer."""

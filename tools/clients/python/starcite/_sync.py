@@ -805,9 +805,12 @@ class _Writer:
         if (key := call.key) is None:
             return self._post(outbox.batch())
         if (call.is_batch or self._client._has_token) and (older := self._find_as_producer(call, key)):
-            if run_of(older) == self._run:
-                return self._post(outbox.batch_as_producer(key))
-            return self._first_receipts(call, key, older)
+            if run_of(older) != self._run:
+                return self._first_receipts(call, key, older)
+            # The server would let a batch continue a single event of this producer.
+            if len(call.texts) > 1:
+                self._first_receipts(call, key, older)
+            return self._post(outbox.batch_as_producer(key))
         try:
             return self._post(outbox.batch())
         except StarciteError as error:

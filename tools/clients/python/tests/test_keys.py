@@ -77,14 +77,34 @@ def test_a_repetition_after_the_upgrade_stores_nothing(
     assert not append(chat.fork(), charges(count))[0]["deduped"]
 
 
-def test_a_batch_of_another_length_is_refused(client: Starcite) -> None:
+@pytest.mark.parametrize("version", ["today", "0.7.0"])
+@pytest.mark.parametrize("stored", [1, 2, 3])
+def test_a_batch_of_another_length_is_refused(client: Starcite, version: str, stored: int) -> None:
     chat = client.create()
-    append(chat, charges(3))
+    if version == "today":
+        chat.append_batch(charges(stored), key=KEY)
+    else:
+        events = [{**event, "producer_id": KEY, "producer_seq": n} for n, event in enumerate(charges(stored), 1)]
+        chat._ask("POST", "append", body={"events": events})
     for place in PLACES.values():
-        for count in (2, 4):
+        for count in {1, 2, 3} - {stored}:
             with place(chat) as writer, pytest.raises(StarciteError, match="_conflict"):
-                append(writer, charges(count))
-    assert len(chat.events(types="charge")["events"]) == 3
+                writer.append_batch(charges(count), key=KEY)
+    assert all(receipt["deduped"] for receipt in chat.append_batch(charges(stored), key=KEY))
+    assert len(chat.events(types="charge")["events"]) == stored
+
+
+def test_a_batch_keeps_its_metadata_and_an_invalid_one_is_refused_as_without_a_key(client: Starcite) -> None:
+    chat = client.create()
+    with pytest.raises(StarciteError, match="invalid_event"):
+        chat.append_batch([], key=KEY)
+    invalid: list[Any] = ["", [1]]
+    for metadata in invalid:
+        with pytest.raises(StarciteError, match="invalid_metadata"):
+            chat.append_batch([{"type": "charge", "payload": {}, "metadata": metadata}, *charges(1)], key=KEY)
+    chat.append_batch(charges(2), key=KEY)
+    stored = [event["metadata"] for event in chat.events()["events"]]
+    assert [(one["by"], one.get("starcite_batch_size")) for one in stored] == [("é", 2), ("é", None)]
 
 
 def test_a_repetition_is_found_behind_many_events(client: Starcite) -> None:

@@ -20,19 +20,50 @@ for (const [name, server, token] of [
       await repeat(starcite, starcite)
     })
 
-    test("a batch of another length is refused", async () => {
+    const steps = count => numbers(count).map(n => ({ type: "step", payload: { n } }))
+    const batch = (writer, count) => writer.appendBatch(steps(count), { key: "k" })
+    /** That version's request, with the key as the producer. */
+    function batchOf070(chat, count) {
+      const events = steps(count).map((event, index) => {
+        return { ...event, producer_id: "k", producer_seq: index + 1 }
+      })
+      return chat._request("POST", "/append", { body: { events } })
+    }
+
+    for (const [version, store] of Object.entries({ today: batch, "0.7.0": batchOf070 })) {
+      test(`a batch of another length than that of ${version} is refused`, async () => {
+        for (const stored of [1, 2, 3]) {
+          const chat = await starcite.create()
+          await store(chat, stored)
+          for (const count of [1, 2, 3].filter(count => count !== stored)) {
+            await assert.rejects(batch(chat, count), { status: 409 })
+            await chat.run(run =>
+              assert.rejects(batch(run, count), { code: "idempotency_conflict" }),
+            )
+          }
+          assert((await batch(chat, stored)).every(({ deduped }) => deduped))
+          assert.equal((await chat.events({ types: ["step"] })).events.length, stored)
+        }
+      })
+    }
+
+    test("a batch keeps its metadata, and an invalid one is refused as without a key", async () => {
       const chat = await starcite.create()
-      const batch = (writer, count) =>
-        writer.appendBatch(
-          numbers(count).map(n => ({ type: "step", payload: { n } })),
-          { key: "k" },
-        )
-      await batch(chat, 3)
-      for (const count of [2, 4]) {
-        await assert.rejects(batch(chat, count), { status: 409 })
-        await chat.run(run => assert.rejects(batch(run, count), { code: "idempotency_conflict" }))
+      const pair = metadata => steps(2).map(event => ({ ...event, metadata }))
+      await assert.rejects(chat.appendBatch([], { key: "k" }), { code: "invalid_event" })
+      for (const metadata of ["text", [1]]) {
+        const events = [pair(metadata)[0], ...steps(1)]
+        await assert.rejects(chat.appendBatch(events, { key: "k" }), { code: "invalid_metadata" })
       }
-      assert.equal((await chat.events({ types: ["step"] })).events.length, 3)
+      await chat.appendBatch(pair({ by: "é" }), { key: "k" })
+      const { events } = await chat.events()
+      assert.deepEqual(
+        events.map(({ metadata }) => [metadata.by, metadata.starcite_batch_size]),
+        [
+          ["é", 2],
+          ["é", undefined],
+        ],
+      )
     })
 
     test("a repetition is found behind many events, and a fork has no keys", async () => {

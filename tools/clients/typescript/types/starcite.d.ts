@@ -2,6 +2,7 @@
 /** @import * as options from "../src/core/options.js" */
 /** @import { JsonObject } from "./api.js" */
 /** @import { Receipt } from "./api.js" */
+/** @import { BatchEvent } from "../src/core/options.js" */
 /** @import { IssuedToken } from "./api.js" */
 /// <reference lib="esnext.disposable" preserve="true" />
 import type * as options from "../src/core/options.js";
@@ -110,6 +111,10 @@ export type Keyed = {
      * their members, without the key
      */
     events: string[];
+    /**
+     * the first event as `openingOf` returns it, if there are more
+     */
+    opening: string | undefined;
     isBatch: boolean;
     run: number | undefined;
     hasToken: boolean;
@@ -152,6 +157,7 @@ declare class Upload {
 }
 export type Call = options.BatchOptions & {
     events: string[];
+    opening?: string | undefined;
     isBatch?: boolean;
     upload?: Upload;
     pipes?: Set<Pipe>;

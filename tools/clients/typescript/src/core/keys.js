@@ -3,6 +3,7 @@
 // The server remembers keys for the whole session, but counts an event's run as content. It refuses
 // a repetition in another run like a different event, and only the stored events tell them apart.
 /** @import { Receipt } from "../../types/api.js" */
+/** @import { BatchEvent } from "./options.js" */
 /** @import { Query } from "./connection.js" */
 /** @import { Event, Page } from "./session.js" */
 import { StarciteError, isPassing } from "./errors.js"
@@ -17,6 +18,7 @@ const SEARCH_EVENTS = 100
  * @typedef {object} Keyed
  * @property {string} key
  * @property {string[]} events their members, without the key
+ * @property {string | undefined} opening the first event as `openingOf` returns it, if there are more
  * @property {boolean} isBatch
  * @property {number | undefined} run
  * @property {boolean} hasToken
@@ -29,19 +31,21 @@ const SEARCH_EVENTS = 100
 
 /** Returns the server's response, or the receipts of the first append. @param {Keyed} append */
 export async function appendKeyed(append) {
-  const { key, events, isBatch, run, post } = append
-  const withKey = `${events[0]},${members({ idempotency_key: key })}`
+  const { key, events, opening, isBatch, run, post } = append
+  const withKey = `${opening ?? events[0]},${members({ idempotency_key: key })}`
 
   // Version 0.7.0 sent these keys as producers, so the server does not know them as keys.
   const older = (isBatch || append.hasToken) && (await findAsProducer(append))
   if (older) {
     if (older.metadata?.starcite_run !== run) return firstReceipts(append, older)
+    // The server would let a batch continue a single event of this producer.
+    if (1 < events.length) await firstReceipts(append, older)
     const marks = { producer_id: key, producer_seq: 1 }
     return post(numbered(isBatch ? events : [withKey], key, 1), marks)
   }
 
   // A key for each event would displace the session's other keys. All batches end at one number, so
-  // that a longer one cannot continue a stored one.
+  // that a longer one cannot continue a stored one whose key the session has forgotten.
   const rest = numbered(events.slice(1), key, BATCH_EVENTS + 2 - events.length)
   try {
     return await post([withKey, ...rest], { idempotency_key: key })
@@ -51,6 +55,19 @@ export async function appendKeyed(append) {
     if (!stored || stored.metadata?.starcite_run === run) throw error
     return firstReceipts(append, stored)
   }
+}
+
+/**
+ * The members of a keyed batch's first event. The server compares only that event by the key, so it
+ * states the batch's size.
+ * @param {BatchEvent} event @param {number} size
+ */
+export function openingOf({ payload = {}, ...event }, size) {
+  const own = /** @type {any} */ (event.metadata)?.toJSON?.() ?? event.metadata ?? {}
+  // The server refuses any other metadata.
+  const isObject = typeof own === "object" && !Array.isArray(own)
+  const metadata = isObject ? { ...own, starcite_batch_size: size } : own
+  return members({ ...event, payload, metadata })
 }
 
 /** @param {Keyed} append */

@@ -3,7 +3,7 @@
 /** @import * as options from "./options.js" */
 /** @import { Asked, Connection } from "./connection.js" */
 import { StarciteError, isInvalid } from "./errors.js"
-import { appendKeyed } from "./keys.js"
+import { appendKeyed, openingOf } from "./keys.js"
 import { Upload } from "./upload.js"
 import { unless } from "./waiting.js"
 import { BATCH_EVENTS, BATCH_LENGTH, members, numbered, randomId } from "./wire.js"
@@ -73,7 +73,9 @@ export class Writer {
         throw new StarciteError("invalid_event", message, `POST ${this._path}/append`)
       },
     )
-    return this.#enqueue({ events, key, expectedSeq, close, signal, isBatch: true })
+    const opening =
+      key !== undefined && 1 < batch.length ? openingOf(batch[0], batch.length) : undefined
+    return this.#enqueue({ events, opening, key, expectedSeq, close, signal, isBatch: true })
   }
 
   /**
@@ -101,7 +103,7 @@ export class Writer {
   }
 
   /**
-   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload, pipes?: Set<Pipe> }} Call
+   * @typedef {options.BatchOptions & { events: string[], opening?: string | undefined, isBatch?: boolean, upload?: Upload, pipes?: Set<Pipe> }} Call
    * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
    * @param {Call} call @returns {Promise<Receipt[]>}
    */
@@ -249,7 +251,8 @@ export class Writer {
   /** The server recognizes a retry by its key, or by the numbers of a producer. @param {Waiting[]} batch */
   async #post(batch) {
     const [call, events] = [batch[0], batch.flatMap(({ events }) => events)]
-    if (call.key === undefined || call.key === null) {
+    // An empty batch has no event to carry its key, and the server refuses it.
+    if (call.key === undefined || call.key === null || events.length === 0) {
       const { id, seq } = this.#producer ?? { id: randomId(), seq: 1 }
       this.#producer = { id, seq: seq + events.length }
       return this.#postEvents(call, numbered(events, id, seq), {
@@ -260,6 +263,7 @@ export class Writer {
     return appendKeyed({
       key: call.key,
       events,
+      opening: call.opening,
       isBatch: Boolean(call.isBatch),
       run: this.#run,
       hasToken: this._connection.hasToken,
