@@ -102,7 +102,7 @@ describe("with React Native's signals, and without DOMException and document", (
     const starcite = connect()
     // React Native's own `fetch` has no `body`.
     async function post(_, init) {
-      const response = await fetch(`${appUrl}/api/chat`, init)
+      const response = await streamingFetch(`${appUrl}/api/chat`, init)
       return { ok: response.ok, status: response.status, text: () => response.text() }
     }
     const settings = { queue: true, headers: { "x-user": "ann" } }
