@@ -4,6 +4,7 @@
 /** @import * as options from "./src/core/options.js" */
 /** @import { JsonObject } from "./types/api.js" */
 /** @import { Receipt } from "./types/api.js" */
+/** @import { BatchEvent } from "./src/core/options.js" */
 /** @import { IssuedToken } from "./types/api.js" */
 
 // src/core/wire.js
@@ -1240,19 +1241,44 @@ function checkOwners(owners) {
 // src/core/chunks.js
 // Understands the parts of an answer, which may be a provider's chunks.
 
-/** The types of chunks that carry no answer, although some have a text. */
+/** The types of chunks whose `delta` is a piece of the answer. */
+const ANSWER_DELTAS = [
+  // OpenAI's Responses and Realtime
+  "response.output_text.delta",
+  "response.text.delta",
+  "response.refusal.delta",
+  "response.output_audio_transcript.delta",
+  "response.audio_transcript.delta",
+  "response.audio.transcript.delta",
+  // AG-UI
+  "TEXT_MESSAGE_CONTENT",
+]
+/** The types of chunks whose text is no answer. */
 const NOT_ANSWER = new RegExp(
   [
     // Any provider's reasoning, and its calls of tools
-    "reasoning|thinking|thought|(^|[._-])(tool|function)",
-    // OpenAI's Responses, which repeat the whole text at their end
-    "^response\\.",
-    // Anthropic
-    "^(message_|content_block_)|^(ping|signature|citation|input_json)$",
-    // The AI SDK
-    "^(start|finish|abort|error|source|file|raw|data|text-start|text-end|message-metadata)(-|$)",
+    "reasoning|thinking|thought|(^|[._-])(tool|function)|^input_json$",
+    // OpenAI's built-in tools, its sound, and its repetition of each whole text
+    "^response\\.(\\w+_call|(output_)?audio\\.delta$|(.+\\.)?done$)",
   ].join("|"),
+  "i",
 )
+/** The types of chunks that only frame an answer. An application's own parts may have them too. */
+const STRUCTURAL = [
+  // OpenAI
+  "response.created response.queued response.in_progress response.completed response.incomplete",
+  "response.failed response.output_item.added response.content_part.added",
+  "response.output_text.annotation.added",
+  // Anthropic
+  "message_start message_delta message_stop content_block_start content_block_delta",
+  "content_block_stop ping signature citation",
+  // The AI SDK
+  "start start-step finish finish-step abort error source source-url source-document file raw",
+  "text-start text-end message-metadata",
+  // AG-UI
+  "RUN_STARTED RUN_FINISHED RUN_ERROR STEP_STARTED STEP_FINISHED TEXT_MESSAGE_START",
+  "TEXT_MESSAGE_END STATE_SNAPSHOT STATE_DELTA MESSAGES_SNAPSHOT",
+].flatMap(line => line.split(" "))
 /** The members of Bedrock's events. */
 const BEDROCK_EVENTS = ["messageStart", "contentBlockStart", "contentBlockStop", "messageStop"]
 
@@ -1262,18 +1288,19 @@ const BEDROCK_EVENTS = ["messageStart", "contentBlockStart", "contentBlockStop",
  * @returns {string | undefined}
  */
 function answerText(part, path) {
-  const { type, delta } = part
+  const { delta } = part
+  const type = asText(part.type) ?? ""
   const own = asText(path.reduce((value, name) => value?.[name], part))
-  if (type === "response.output_text.delta" || type === "response.refusal.delta") {
-    return asText(delta)
-  }
+  if (ANSWER_DELTAS.includes(type)) return asText(delta) ?? own
   if (type === "content_block_delta" && delta?.type === "text_delta") return asText(delta.text)
   if (type === "text-delta") return asText(part.text ?? delta ?? part.textDelta) ?? own
   // Anthropic's helper for Python repeats each delta with a snapshot.
   if (type === "text" && "snapshot" in part) return ""
-  if (part.thought === true || (typeof type === "string" && NOT_ANSWER.test(type))) return ""
+  if (part.thought === true || NOT_ANSWER.test(type)) return ""
   if (Array.isArray(part.candidates)) return textOfBlocks(first(part.candidates)?.content?.parts)
   if (own !== undefined) return own
+  // An application names the AI SDK's data parts itself.
+  if (STRUCTURAL.includes(type) || (type.startsWith("data-") && "data" in part)) return ""
 
   // Mistral's SDK wraps each chunk.
   const choices = part.choices ?? part.data?.choices
@@ -1326,6 +1353,7 @@ const SEARCH_EVENTS = 100
  * @typedef {object} Keyed
  * @property {string} key
  * @property {string[]} events their members, without the key
+ * @property {string | undefined} opening the first event as `openingOf` returns it, if there are more
  * @property {boolean} isBatch
  * @property {number | undefined} run
  * @property {boolean} hasToken
@@ -1338,19 +1366,21 @@ const SEARCH_EVENTS = 100
 
 /** Returns the server's response, or the receipts of the first append. @param {Keyed} append */
 async function appendKeyed(append) {
-  const { key, events, isBatch, run, post } = append
-  const withKey = `${events[0]},${members({ idempotency_key: key })}`
+  const { key, events, opening, isBatch, run, post } = append
+  const withKey = `${opening ?? events[0]},${members({ idempotency_key: key })}`
 
   // Version 0.7.0 sent these keys as producers, so the server does not know them as keys.
   const older = (isBatch || append.hasToken) && (await findAsProducer(append))
   if (older) {
     if (older.metadata?.starcite_run !== run) return firstReceipts(append, older)
+    // The server would let a batch continue a single event of this producer.
+    if (1 < events.length) await firstReceipts(append, older)
     const marks = { producer_id: key, producer_seq: 1 }
     return post(numbered(isBatch ? events : [withKey], key, 1), marks)
   }
 
   // A key for each event would displace the session's other keys. All batches end at one number, so
-  // that a longer one cannot continue a stored one.
+  // that a longer one cannot continue a stored one whose key the session has forgotten.
   const rest = numbered(events.slice(1), key, BATCH_EVENTS + 2 - events.length)
   try {
     return await post([withKey, ...rest], { idempotency_key: key })
@@ -1360,6 +1390,19 @@ async function appendKeyed(append) {
     if (!stored || stored.metadata?.starcite_run === run) throw error
     return firstReceipts(append, stored)
   }
+}
+
+/**
+ * The members of a keyed batch's first event. The server compares only that event by the key, so it
+ * states the batch's size.
+ * @param {BatchEvent} event @param {number} size
+ */
+function openingOf({ payload = {}, ...event }, size) {
+  const own = /** @type {any} */ (event.metadata)?.toJSON?.() ?? event.metadata ?? {}
+  // The server refuses any other metadata.
+  const isObject = typeof own === "object" && !Array.isArray(own)
+  const metadata = isObject ? { ...own, starcite_batch_size: size } : own
+  return members({ ...event, payload, metadata })
 }
 
 /** @param {Keyed} append */
@@ -1602,7 +1645,9 @@ class Writer {
         throw new StarciteError("invalid_event", message, `POST ${this._path}/append`)
       },
     )
-    return this.#enqueue({ events, key, expectedSeq, close, signal, isBatch: true })
+    const opening =
+      key !== undefined && 1 < batch.length ? openingOf(batch[0], batch.length) : undefined
+    return this.#enqueue({ events, opening, key, expectedSeq, close, signal, isBatch: true })
   }
 
   /**
@@ -1630,7 +1675,7 @@ class Writer {
   }
 
   /**
-   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload, pipes?: Set<Pipe> }} Call
+   * @typedef {options.BatchOptions & { events: string[], opening?: string | undefined, isBatch?: boolean, upload?: Upload, pipes?: Set<Pipe> }} Call
    * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
    * @param {Call} call @returns {Promise<Receipt[]>}
    */
@@ -1778,7 +1823,8 @@ class Writer {
   /** The server recognizes a retry by its key, or by the numbers of a producer. @param {Waiting[]} batch */
   async #post(batch) {
     const [call, events] = [batch[0], batch.flatMap(({ events }) => events)]
-    if (call.key === undefined || call.key === null) {
+    // An empty batch has no event to carry its key, and the server refuses it.
+    if (call.key === undefined || call.key === null || events.length === 0) {
       const { id, seq } = this.#producer ?? { id: randomId(), seq: 1 }
       this.#producer = { id, seq: seq + events.length }
       return this.#postEvents(call, numbered(events, id, seq), {
@@ -1789,6 +1835,7 @@ class Writer {
     return appendKeyed({
       key: call.key,
       events,
+      opening: call.opening,
       isBatch: Boolean(call.isBatch),
       run: this.#run,
       hasToken: this._connection.hasToken,
