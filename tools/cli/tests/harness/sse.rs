@@ -53,12 +53,18 @@ impl Stream {
 
     /// The same with the exact data. It skips an id alone, which names events that are not shown.
     pub(crate) fn event_text(&mut self) -> (u64, String) {
+        let data = self.data();
+        let next = self.line().expect("the event goes on");
+        let id = next.strip_prefix("id: ").expect("the id follows the data");
+        (id.parse().expect("an id is a seq"), data)
+    }
+
+    /// The data of the next event, wherever its id stands.
+    pub(crate) fn data(&mut self) -> String {
         loop {
-            let line = self.line().expect("an event was due");
-            let Some(data) = line.strip_prefix("data: ") else { continue };
-            let next = self.line().expect("the event goes on");
-            let id = next.strip_prefix("id: ").expect("the id follows the data");
-            return (id.parse().expect("an id is a seq"), data.to_owned());
+            if let Some(data) = self.line().expect("an event was due").strip_prefix("data: ") {
+                return data.to_owned();
+            }
         }
     }
 }

@@ -161,7 +161,8 @@ fn check(server: &Server, chats: &[(String, Vec<Value>)], dice: &mut Dice) {
         let target = format!("/v1/sessions/{id}/tail?cursor={cursor}&types={types}");
         let mut stream = Stream::open(server, &target, &[]);
         for expected in shown(&events[cursor..], types, false) {
-            assert!(stream.event().1 == expected, "{target}");
+            let event: Value = serde_json::from_str(&stream.data()).expect("data is JSON");
+            assert!(event == expected, "{target}");
         }
     }
 }

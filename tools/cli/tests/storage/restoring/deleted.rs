@@ -170,7 +170,7 @@ fn check_expired(archive: &Archive) {
     old.kill();
     thread::sleep(Duration::from_secs(ttl_seconds));
 
-    let new = archive.start(&[]);
+    let new = archive.start(&[AT_ONCE]);
     archive.restore(&new, &[]).says(0, "expired sessions: this machine's clock may be wrong");
     chat(&new, "later", "the later text");
     archive.await_records(&new, &["later"]);
