@@ -95,7 +95,14 @@ impl Input {
     pub fn fill<'a>(&'a self, members: &mut JsonFields<'a>) -> Result<(), Problem> {
         members.parse_over(&self.body)?;
         if let Some(query) = &self.query {
-            *members = members.over(JsonFields::parse(&query.json)?);
+            let below = JsonFields::parse(&query.json)?;
+            // In these, `null` is a value: it removes the setting.
+            *members = JsonFields {
+                title: members.title.or(below.title),
+                ttl_seconds: members.ttl_seconds.or(below.ttl_seconds),
+                expires_at: members.expires_at.or(below.expires_at),
+                ..members.over(below)
+            };
         }
         Ok(())
     }
