@@ -77,7 +77,7 @@ impl Contexts<'_> {
         loop {
             let body = json!({"metadata": metadata, "cursor": cursor}).to_string();
             let reply = self.client.post(&url, &body)?;
-            // A server with tokens and without a key serves these APIs to nobody.
+            // A server with tokens and without a key does not serve these APIs.
             if reply.is(Code::Forbidden) {
                 return Ok(found);
             }

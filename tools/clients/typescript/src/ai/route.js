@@ -41,7 +41,7 @@ const HELD_HEADERS = {
  * @typedef {object} RespondOptions
  * @property {Owner} [owner] the signed-in user, for a client with a backend's token. The request reaches only this owner's chats, and a new chat gets this owner.
  * @property {readonly Owner[] | undefined} [acceptedOwners] further owners whose chats the request may reach, such as a team
- * @property {boolean | undefined} [anyOwner] whether you have checked that the user may write to the chat, whoever owns it
+ * @property {boolean | undefined} [anyOwner] whether you have checked that the user may write to the chat, whatever its owner
  * @property {number | undefined} [last] the most messages to read for the model; all if absent
  * @property {Members | undefined} [metadata] the session's metadata, if the request creates it
  * @property {number | undefined} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
