@@ -15,7 +15,7 @@ use std::fmt;
 
 use blake3::{Hash, Hasher};
 use model::config::Secret;
-use ring::aead::{self, AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, UnboundKey};
+use aws_lc_rs::aead::{self, AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, UnboundKey};
 
 use super::frame::{Kind, Label};
 

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-/// The algorithms of ring, which has no post-quantum key exchange.
-#[expect(deprecated, reason = "rustls prefers AWS-LC, which `.deny.toml` bans")]
+/// The algorithms of AWS-LC. Its key exchange is post-quantum if the other side supports that.
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }

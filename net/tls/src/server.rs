@@ -10,7 +10,7 @@ use base64::prelude::BASE64_STANDARD;
 use metrics::gauge;
 use model::config::ServerTlsFiles;
 use model::metric::Metric;
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::pki_types::CertificateDer;
 use rustls::{ServerConfig, ServerConnection};
 
@@ -139,7 +139,7 @@ impl Shown {
         config.alpn_protocols = vec![HTTP1.to_vec()];
         // With session tickets, a client that reconnects saves both sides the signature, on any
         // core.
-        config.ticketer = ring::Ticketer::new().map_err(unusable)?;
+        config.ticketer = Ticketer::new().map_err(unusable)?;
         let http1_config = Arc::new(config.clone());
         config.alpn_protocols = vec![HTTP2.to_vec(), HTTP1.to_vec()];
         let digest = *hasher.finalize().as_bytes();

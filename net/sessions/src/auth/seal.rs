@@ -8,7 +8,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::config::{AuthMode, TokenSettings};
-use ring::{hkdf, hmac};
+use aws_lc_rs::{hkdf, hmac};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

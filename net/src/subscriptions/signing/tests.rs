@@ -1,6 +1,6 @@
 use model::ids::Micros;
 use model::intent::CallerName;
-use ring::signature::{ED25519, UnparsedPublicKey};
+use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 
 use super::*;
 

@@ -15,7 +15,7 @@ use std::{fs, thread};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::hmac;
+use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
 use crate::harness::SHORT_TIMER;

@@ -2,8 +2,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::rand::SystemRandom;
-use ring::signature::{
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair,
     KeyPair, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384,
     RSA_PSS_SHA512, RsaKeyPair, RsaPublicKeyComponents,
@@ -73,7 +73,7 @@ impl Pair {
         let random = SystemRandom::new();
         match self {
             Pair::Rsa(pair) => {
-                let padding: &dyn ring::signature::RsaEncoding = match algorithm {
+                let padding: &dyn aws_lc_rs::signature::RsaEncoding = match algorithm {
                     "RS256" => &RSA_PKCS1_SHA256,
                     "RS384" => &RSA_PKCS1_SHA384,
                     "RS512" => &RSA_PKCS1_SHA512,
