@@ -8,13 +8,11 @@ import {
   CHUNK_TYPE,
   MESSAGE_TYPE,
   METADATA_TYPE,
+  REDACTED_TYPE,
   SNAPSHOT_TYPE,
   entryOf,
   readEvents,
 } from "./entries.js"
-
-/** The type of an event whose content is erased. */
-const REDACTED_TYPE = "redacted"
 
 /**
  * An `ai.message` without its content.

@@ -12,6 +12,8 @@ export const CHUNK_TYPE = "ai.chunk"
 export const SNAPSHOT_TYPE = "ai.snapshot"
 export const METADATA_TYPE = "ai.metadata"
 export const REDACTION_TYPE = "events.redacted"
+/** The type of an event whose content is erased. */
+export const REDACTED_TYPE = "redacted"
 
 /** @typedef {Partial<Omit<LanguageModelUsage, "raw">>} Usage */
 /**

@@ -9,8 +9,10 @@ import { hasSameParts } from "./messages.js"
 
 /**
  * `seq` is the route's confirmation, and `error` the failure of the request. `seenCalls` is kept for
- * a retry, which may join the queue, and so is `isCut`, which the route checks.
- * @typedef {{ message: UIMessage, seenCalls: string[], isCut?: boolean, seq?: number, error?: Error }} Delivery
+ * a retry, which may join the queue, and so are `isCut` and `firstVersion`, which the route checks.
+ * @typedef {{
+ *   message: UIMessage, seenCalls: string[], isCut?: boolean, firstVersion?: number, seq?: number, error?: Error
+ * }} Delivery
  */
 
 export class Outbox {

@@ -34,6 +34,7 @@ const heldResponses = new Set()
 /**
  * @typedef {object} Hints
  * @property {number} version the seq of the newest message that the page showed
+ * @property {number} [firstVersion] the version at an earlier try, which may have stored the message
  * @property {string} [storedId] keeps the route from restoring that message after its removal
  * @property {boolean} [isCut] whether the page has inferred the edit from a shorter list
  * @property {boolean} [canWait] whether the route must refuse to end an answer

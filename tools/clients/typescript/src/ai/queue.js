@@ -12,7 +12,8 @@ const QUEUED_MAX = 100
 
 /**
  * `seenCalls` has the keys of the tool calls that the page showed when the user sent the message.
- * @typedef {{ message: UIMessage, options: ChatRequestOptions, seenCalls: string[] }} Queued
+ * `firstVersion` is the page's version at the first post, if there has been one.
+ * @typedef {{ message: UIMessage, options: ChatRequestOptions, seenCalls: string[], firstVersion?: number }} Queued
  */
 
 export class Queue {

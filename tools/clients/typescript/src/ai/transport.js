@@ -292,7 +292,13 @@ export class StarciteChatTransport {
 
     const { headers, body, metadata } = options
     const seenCalls = isRetry ? unsent.seenCalls : shownCallKeys(messages)
-    const queued = { message: question, options: { headers, body, metadata }, seenCalls }
+    const firstVersion = unsent?.firstVersion
+    const queued = {
+      message: question,
+      options: { headers, body, metadata },
+      seenCalls,
+      firstVersion,
+    }
     const isBusy = this.#request || this.#posting || this.#stop || this.#tail.isRunActive
     if (this.#options.queue && (isBusy || !this.#queue.isEmpty)) {
       if (unsent) this.#undoCut(question)
@@ -434,11 +440,21 @@ export class StarciteChatTransport {
     const last = options.messages.at(-1)
     const messages = options.messages.filter(one => one === last || !view.outbox.has(one.id))
     const storedId = last && view.wasStored(last.id, this.#transcript) ? last.id : undefined
-    const hints = { version: view.version, storedId, isCut: options.isCut || undefined }
+    const unsent = last && view.outbox.findUnsent(last.id)
+    const { firstVersion } = queued ?? unsent ?? {}
+    const hints = {
+      version: view.version,
+      firstVersion,
+      storedId,
+      isCut: options.isCut || undefined,
+    }
     const isNamed = options.trigger === "regenerate-message" || options.messageId != null
-    const isDeliberate = isNamed && last?.role === "user" && !view.outbox.findUnsent(last.id)
+    const isDeliberate = isNamed && last?.role === "user" && !unsent
     const delivery = view.outbox.track(last, queued?.seenCalls)
-    if (delivery) delivery.isCut = options.isCut
+    if (delivery) {
+      delivery.isCut = options.isCut
+      delivery.firstVersion = firstVersion ?? view.version
+    }
     const earlier = [this.#posting, this.#stop?.done]
     view.questions.retain(options.messages)
 
@@ -501,10 +517,11 @@ export class StarciteChatTransport {
    * @param {Queued} queued @param {AbortSignal | undefined} signal @returns {Promise<never>}
    */
   async #hold(queued, signal) {
-    const { message, seenCalls } = queued
+    const { message, seenCalls, firstVersion } = queued
     const error = this.#queue.push(queued)
-    if (error) Object.assign(this.#view.outbox.track(message, seenCalls) ?? {}, { error })
-    else this.#view.remove(new Set([message.id]))
+    if (error) {
+      Object.assign(this.#view.outbox.track(message, seenCalls) ?? {}, { error, firstVersion })
+    } else this.#view.remove(new Set([message.id]))
     this.#tail.start()
     this.#publish()
     this.#scheduleIdle()
@@ -525,6 +542,8 @@ export class StarciteChatTransport {
       } catch (/** @type {any} */ error) {
         if (error?.code !== "run_active") throw error
       }
+      // A proxy may have repeated the request, and its first copy may have stored the message.
+      queued.firstVersion ??= hints.version
       this.#refusedCursor = cursor
       if (this.#tail.isActive) this.#tail.findRun()
     }

@@ -14,6 +14,7 @@ import { MESSAGE_TYPE } from "./entries.js"
 import { withSpans } from "./history.js"
 import { hasSameParts, settled, withDecisions, withToolResponses } from "./messages.js"
 import { forPrompt, unfinishedStepsOf } from "./prompt.js"
+import { findEarlierCopy } from "./repetition.js"
 import { Transcript } from "./transcript.js"
 import { StarciteError } from "../../starcite.js"
 
@@ -46,8 +47,8 @@ const SUPERSEDED = /** @type {const} */ ({ status: "stopped", reason: "supersede
  * queues its messages sends `canWait`, and gets `run_active` in place of a takeover. With `seenSeq`,
  * it also gets that error instead of ending tool calls that were stored after that seq.
  *
- * A request can arrive twice. A later copy finds the stored message. A simultaneous one has the same
- * key for its run, so it gets the first one's run, and leaves that alone.
+ * A request can arrive twice. A later copy finds the first one's events. A simultaneous one has the
+ * same key for its run, so it gets the first one's run, and leaves that alone.
  * @param {Session} session @param {Body} body @param {Options} options
  * @returns {Promise<Started | number>} the seq of the newest message, if another request has started
  *   the answer or has ended it
@@ -66,11 +67,11 @@ export async function startAnswer(session, body, options) {
   const firstKey = `ai ${name}`.slice(0, KEY_LENGTH_MAX)
   for (let [round, key] = [1, firstKey]; ; round++) {
     // A request that will be refused must not end the answer in progress.
-    const replaced = await findReplaced(transcript, body, last)
-    if (isRepetition(transcript, body)) return transcript.newestSeq
+    const { replaced, isRepeated } = await checkRequest({ session, transcript }, turn)
+    if (isRepeated) return transcript.newestSeq
     if (replaced && body.isCut === true) checkOwnCut(transcript.entries, replaced, access.actor)
 
-    const about = { takeover: body.canWait !== true, ttlSeconds, metadata: { answer: answer.id } }
+    const about = { takeover: body.canWait !== true, ttlSeconds, metadata: runMetadataOf(turn) }
     const run = await session.begin({ ...about, key })
     try {
       if (await isOwnRun(session, run, answer)) {
@@ -193,6 +194,49 @@ const readStart = async (session, run) =>
 /** Whether a request keeps the stored message's text. @param {Entry} replaced @param {UIMessage} [question] */
 const isRegenerated = (replaced, question) => !question || hasSameParts(replaced.message, question)
 
+/** @param {NewTurn} turn */
+function runMetadataOf({ answer, body: { requestId } }) {
+  const request = typeof requestId === "string" ? requestId.slice(0, KEY_LENGTH_MAX) : undefined
+  return { answer: answer.id, request }
+}
+
+/**
+ * The stored message that a request replaces, and whether an earlier copy has done the work.
+ * @param {Pick<LockedChat, "session" | "transcript"> & { run?: Run }} chat @param {NewTurn} turn
+ * @returns {Promise<{ replaced?: Entry, isRepeated: boolean }>}
+ */
+async function checkRequest(chat, turn) {
+  const [{ transcript }, { body, last }] = [chat, turn]
+  // A refusal would make the page send its message again.
+  const earlier = await findEarlierWork(chat, turn)
+  if (earlier === "stored") return { isRepeated: true }
+
+  const replaced = await findReplaced(transcript, body, last)
+  // A regeneration stores nothing before its first part.
+  const isRegenerating = earlier && replaced && isRegenerated(replaced, questionOf(body))
+  return { replaced, isRepeated: isRegenerating || isRepetition(transcript, body) }
+}
+
+/**
+ * Searches the events that the page had not shown when it first sent the request's message.
+ * @param {Pick<LockedChat, "session" | "transcript"> & { run?: Run }} chat @param {NewTurn} turn
+ */
+async function findEarlierWork({ session, transcript, run }, turn) {
+  const { body } = turn
+  // A chat that was deleted and created again starts its seqs anew.
+  const cursor = Math.min(body.firstVersion ?? Infinity, body.version ?? Infinity)
+  if (!Number.isInteger(cursor) || cursor < 0) return undefined
+  // Usually only the end of a run follows the page's newest message.
+  if ((run ? run.seq - 1 : transcript.cursor) <= cursor + 1) return undefined
+
+  const question = questionOf(body)
+  // Another tab's regeneration copies a shown question, and the chat's last message needs an answer.
+  const isUnconfirmed = !wasStored(body) || body.firstVersion !== undefined
+  const isSought = isUnconfirmed && transcript.entries.at(-1)?.message.id !== question?.id
+  const copy = { metadata: runMetadataOf(turn), question: isSought ? question : undefined, cursor }
+  return findEarlierCopy(session, copy, transcript.createdAt)
+}
+
 /**
  * Whether the chat has the request's question with an answer, and the page did not show that copy.
  * An edit and a regeneration store a new copy, so this covers their repetitions too.
@@ -303,7 +347,7 @@ async function startTurn(chat, turn) {
   const added = await addQuestion(chat, turn)
   if (added) return added
   await chat.transcript.catchUp()
-  if (isRepetition(chat.transcript, body)) return undefined
+  if ((await checkRequest(chat, turn)).isRepeated) return undefined
   let plan = await planTurn(chat, turn)
   const isDeferred = plan.isRegeneration
   // A run does not lock out a redaction, so a stored question is written again only if no event has

@@ -15,6 +15,8 @@ export declare const CHUNK_TYPE = "ai.chunk";
 export declare const SNAPSHOT_TYPE = "ai.snapshot";
 export declare const METADATA_TYPE = "ai.metadata";
 export declare const REDACTION_TYPE = "events.redacted";
+/** The type of an event whose content is erased. */
+export declare const REDACTED_TYPE = "redacted";
 export type Usage = Partial<Omit<LanguageModelUsage, "raw">>;
 export type Status = "streaming" | "waiting" | "done" | "stopped" | "failed" | "lost" | "queued" | "sending" | "unsent";
 export type MessageDetails = {

@@ -63,6 +63,7 @@ export type Body = {
     id: string;
     messages: UIMessage[];
     version?: number;
+    firstVersion?: number;
     seenSeq?: number;
 } & Record<string, unknown>;
 /**
@@ -91,8 +92,10 @@ export type Body = {
  * @property {((error: unknown) => void) | undefined} [onError] gets the errors of the answer; logs if absent
  */
 /**
- * `version` is the seq of the newest message that the page shows.
- * @typedef {{ id: string, messages: UIMessage[], version?: number, seenSeq?: number } & Record<string, unknown>} Body
+ * `version` is the seq of the newest message that the page shows. A page that sends a message again
+ * adds the `firstVersion`, which it showed at the first try.
+ * @typedef {{ id: string, messages: UIMessage[], version?: number, firstVersion?: number, seenSeq?: number }
+ *   & Record<string, unknown>} Body
  */
 /**
  * Handles a request of `StarciteChatTransport`. The response begins once the page's message is stored,
