@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{KeyPair, RSA_PKCS1_SHA256, RsaKeyPair, RsaPublicKeyComponents};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use aws_lc_rs::rand::SystemRandom;
-use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair, RsaPublicKeyComponents};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -116,7 +116,7 @@ impl Issuer {
     /// A set of some of the keys, named `key-0` and `key-1`.
     pub(crate) fn document(&self, keys: &[usize]) -> String {
         let key = |number: &usize| {
-            let public = RsaPublicKeyComponents::<Vec<u8>>::from(self.keys[*number].public());
+            let public = RsaPublicKeyComponents::<Vec<u8>>::from(self.keys[*number].public_key());
             json!({
                 "kty": "RSA", "use": "sig", "alg": "RS256", "kid": format!("key-{number}"),
                 "n": URL_SAFE_NO_PAD.encode(public.n), "e": URL_SAFE_NO_PAD.encode(public.e),
@@ -176,7 +176,7 @@ impl Issuer {
     pub(crate) fn sign_text(&self, key: usize, header: &str, claims: &str) -> String {
         let encode = |text: &str| URL_SAFE_NO_PAD.encode(text);
         let signed = format!("{}.{}", encode(header), encode(claims));
-        let mut signature = vec![0; self.keys[key].public().modulus_len()];
+        let mut signature = vec![0; self.keys[key].public_modulus_len()];
         let random = SystemRandom::new();
         self.keys[key]
             .sign(&RSA_PKCS1_SHA256, &random, signed.as_bytes(), &mut signature)
@@ -186,7 +186,7 @@ impl Issuer {
 
     /// The public modulus, which an attacker may use as a shared secret.
     pub(crate) fn modulus(&self) -> Vec<u8> {
-        RsaPublicKeyComponents::<Vec<u8>>::from(self.keys[0].public()).n
+        RsaPublicKeyComponents::<Vec<u8>>::from(self.keys[0].public_key()).n
     }
 }
 
