@@ -5,10 +5,10 @@ use std::borrow::Cow;
 
 use model::ending::NumberedLife;
 use model::ids::SessionId;
+use model::json::Json;
 use objects::formats::{Line, digest, timestamp};
 use objects::store::{ArchiveError, ArchiveResult};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use tokio_postgres::types::{ToSql, Type};
 
 /// The longest id that fits in an index.
@@ -52,14 +52,14 @@ struct Event<'a> {
     #[serde(rename = "type")]
     kind: String,
     #[serde(borrow)]
-    payload: &'a RawValue,
+    payload: Json<'a>,
     actor: Option<String>,
     producer_id: Option<String>,
     producer_seq: Option<u64>,
     tenant_id: Option<String>,
     source: Option<String>,
-    metadata: Option<&'a RawValue>,
-    refs: Option<&'a RawValue>,
+    metadata: Option<Json<'a>>,
+    refs: Option<Json<'a>>,
     idempotency_key: Option<String>,
     inserted_at: String,
 }
@@ -79,12 +79,12 @@ impl Columns {
             let text = std::str::from_utf8(&line.json).map_err(|error| bad(&error))?;
             let typed = typed_json(text);
             let event: Event<'_> = serde_json::from_str(&typed).map_err(|error| bad(&error))?;
-            let json = |value: Option<&RawValue>| value.map_or("{}", RawValue::get).to_owned();
+            let json = |value: Option<Json<'_>>| value.map_or("{}", Json::text).to_owned();
             // The column has no zone, so the database would ignore an offset.
             let utc = timestamp::parse(&event.inserted_at).map(|at| at.to_string());
             columns.seq.push(i64::try_from(line.seq.0).map_err(|error| bad(&error))?);
             columns.kind.push(event.kind);
-            columns.payload.push(event.payload.get().to_owned());
+            columns.payload.push(event.payload.text().to_owned());
             columns.actor.push(event.actor.unwrap_or_default());
             columns.producer_id.push(event.producer_id);
             columns.producer_seq.push(event.producer_seq.and_then(|seq| i64::try_from(seq).ok()));

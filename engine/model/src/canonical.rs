@@ -9,16 +9,17 @@
 
 use std::cmp::Ordering;
 
+use memchr::memchr;
+
+use crate::json::quoted;
+use crate::json::scan::{ANY_DEPTH, Scanner, scan};
 use crate::json::surrogates::{ESCAPE_BYTES, find_unpaired};
-use crate::json::{quote_or_escape, quoted};
 use crate::limits::JSON_DEPTH_MAX;
 
 /// Appends the canonical form of a JSON text to `out`. An unpaired surrogate stays an escape, in
-/// lower case. `None` if the text nests deeper than [`JSON_DEPTH_MAX`] or is not JSON. Not all
-/// invalid JSON is detected, and the result for the rest is unspecified: callers refuse such texts
-/// before.
+/// lower case. `None` if the text nests deeper than [`JSON_DEPTH_MAX`] or is not JSON.
 pub fn write_form(text: &str, out: &mut Vec<u8>) -> Option<()> {
-    Writer { text, at: 0, out, scratch: &mut Scratch::default() }.whole()
+    Writer::write(text, out, &mut Scratch::default())
 }
 
 /// [`write_form`], but also `None` for a text with an unpaired surrogate. A session's metadata
@@ -60,8 +61,7 @@ impl Fingerprinter {
                 }
                 Part::Text(text) => {
                     self.scratch.members.clear();
-                    let (out, scratch) = (&mut self.form, &mut self.scratch);
-                    Writer { text, at: 0, out, scratch }.whole()?;
+                    Writer::write(text, &mut self.form, &mut self.scratch)?;
                 }
             }
             // This byte cannot occur in a canonical form, so it separates adjacent ones.
@@ -109,9 +109,8 @@ fn digest(form: &[u8]) -> [u8; 16] {
 }
 
 struct Writer<'a> {
-    text: &'a str,
-    /// The position up to which the text is read.
-    at: usize,
+    /// Whether a string of the text has to be decoded.
+    needs_decoding: bool,
     out: &'a mut Vec<u8>,
     scratch: &'a mut Scratch,
 }
@@ -145,84 +144,65 @@ impl Member {
 }
 
 impl Writer<'_> {
-    fn whole(mut self) -> Option<()> {
-        self.value(0)?;
-        self.skip_space();
-        (self.at == self.text.len()).then_some(())
+    fn write(text: &str, out: &mut Vec<u8>, scratch: &mut Scratch) -> Option<()> {
+        let mut writer = Writer { needs_decoding: !has_only_canonical_escapes(text), out, scratch };
+        scan(text, ANY_DEPTH, |scanner| writer.value(scanner, 0))
     }
 
-    fn value(&mut self, depth: usize) -> Option<()> {
-        if JSON_DEPTH_MAX < depth {
+    #[inline(always)]
+    fn value(&mut self, scanner: &mut Scanner<'_>, depth: usize) -> Option<()> {
+        if depth > JSON_DEPTH_MAX {
             return None;
         }
-        self.skip_space();
-        match self.peek()? {
-            b'{' => self.object(depth),
-            b'[' => self.array(depth),
-            b'"' => self.string(),
-            _ => self.word(),
+        match scanner.peek()? {
+            b'{' => self.object(scanner, depth),
+            b'[' => self.array(scanner, depth),
+            _ => self.scalar(scanner.passed(Scanner::value)?),
         }
     }
 
-    fn array(&mut self, depth: usize) -> Option<()> {
-        self.copy();
-        loop {
-            self.skip_space();
-            match self.peek()? {
-                b']' => {
-                    self.copy();
-                    return Some(());
-                }
-                b',' => self.copy(),
-                _ => self.value(depth + 1)?,
-            }
-        }
-    }
-
-    fn object(&mut self, depth: usize) -> Option<()> {
-        self.copy();
-        let first = self.scratch.members.len();
-        let mut is_sorted = true;
-        loop {
-            self.skip_space();
-            match self.peek()? {
-                b'}' => break,
-                b',' => self.at += 1,
-                b'"' => {
-                    let member = self.member(depth)?;
-                    is_sorted = is_sorted
-                        && self.scratch.members[first..]
-                            .last()
-                            .is_none_or(|last| last.compare(&member, self.out).is_lt());
-                    self.scratch.members.push(member);
-                }
-                _ => return None,
-            }
-        }
-        if !is_sorted {
-            self.sort(first);
-        }
-        if first < self.scratch.members.len() {
-            // The comma after the last field.
-            self.out.pop();
-        }
-        self.scratch.members.truncate(first);
-        self.copy();
+    fn array(&mut self, scanner: &mut Scanner<'_>, depth: usize) -> Option<()> {
+        self.out.push(b'[');
+        scanner.list(|element| self.value(element, depth + 1).map(|()| self.out.push(b',')))?;
+        self.close(b']');
         Some(())
     }
 
-    fn member(&mut self, depth: usize) -> Option<Member> {
-        let start = self.out.len();
-        self.string()?;
-        let name_end = self.out.len();
-        self.skip_space();
-        if self.peek()? != b':' {
-            return None;
+    fn object(&mut self, scanner: &mut Scanner<'_>, depth: usize) -> Option<()> {
+        self.out.push(b'{');
+        let first = self.scratch.members.len();
+        let mut is_sorted = true;
+        scanner.fields(|name, value| {
+            let start = self.out.len();
+            self.scalar(name)?;
+            let name_end = self.out.len();
+            self.out.push(b':');
+            self.value(value, depth + 1)?;
+            self.out.push(b',');
+
+            let member = Member { start, name_end, end: self.out.len() };
+            let previous = self.scratch.members[first..].last();
+            is_sorted =
+                is_sorted && previous.is_none_or(|it| it.compare(&member, self.out).is_lt());
+            self.scratch.members.push(member);
+            Some(())
+        })?;
+
+        if !is_sorted {
+            self.sort(first);
         }
-        self.copy();
-        self.value(depth + 1)?;
-        self.out.push(b',');
-        Some(Member { start, name_end, end: self.out.len() })
+        self.scratch.members.truncate(first);
+        self.close(b'}');
+        Some(())
+    }
+
+    /// Writes a closing bracket, in the place of the comma after the last part.
+    #[inline]
+    fn close(&mut self, bracket: u8) {
+        match self.out.last_mut() {
+            Some(comma @ b',') => *comma = bracket,
+            _ => self.out.push(bracket),
+        }
     }
 
     /// Sorts the fields from `first` on, and keeps each name once.
@@ -243,30 +223,21 @@ impl Writer<'_> {
         self.out.extend_from_slice(sorted);
     }
 
-    fn string(&mut self) -> Option<()> {
-        let bytes = self.text.as_bytes();
-        let start = self.at;
-        let mut end = start + 1;
-        let mut is_canonical = true;
-        loop {
-            end = quote_or_escape(bytes, end)?;
-            if bytes[end] == b'"' {
-                break;
-            }
-            // The canonical form has these escapes too, so most prose needs no decoding.
-            is_canonical &= matches!(bytes.get(end + 1)?, b'"' | b'\\' | b'n' | b'r' | b't');
-            end += 2;
+    /// Writes a string, a number, `true`, `false` or `null`.
+    #[inline(always)]
+    fn scalar(&mut self, json: &str) -> Option<()> {
+        if self.needs_decoding && !has_only_canonical_escapes(json) {
+            return self.decoded_string(json);
         }
+        self.out.extend_from_slice(json.as_bytes());
+        Some(())
+    }
 
-        self.at = end + 1;
-        let string = &self.text[start..self.at];
-        if is_canonical {
-            self.out.extend_from_slice(string.as_bytes());
-        } else if let Ok(decoded) = serde_json::from_str::<String>(string) {
-            serde_json::to_writer(&mut *self.out, &decoded).expect("memory takes every write");
-        } else {
-            self.string_with_surrogates(&string[1..string.len() - 1])?;
-        }
+    fn decoded_string(&mut self, json: &str) -> Option<()> {
+        let Ok(decoded) = serde_json::from_str::<String>(json) else {
+            return self.string_with_surrogates(&json[1..json.len() - 1]);
+        };
+        serde_json::to_writer(&mut *self.out, &decoded).expect("memory takes every write");
         Some(())
     }
 
@@ -294,29 +265,17 @@ impl Writer<'_> {
         }
         Some(())
     }
+}
 
-    /// A number, `true`, `false` or `null`.
-    fn word(&mut self) -> Option<()> {
-        let rest = &self.text.as_bytes()[self.at..];
-        let is_end = |byte: &u8| matches!(byte, b',' | b']' | b'}' | b' ' | b'\n' | b'\r' | b'\t');
-        let length = rest.iter().position(is_end).unwrap_or(rest.len());
-        self.out.extend_from_slice(&rest[..length]);
-        self.at += length;
-        (0 < length).then_some(())
-    }
-
-    fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
-    }
-
-    fn copy(&mut self) {
-        self.out.push(self.text.as_bytes()[self.at]);
-        self.at += 1;
-    }
-
-    fn skip_space(&mut self) {
-        while let Some(b' ' | b'\n' | b'\r' | b'\t') = self.peek() {
-            self.at += 1;
+/// Whether the canonical form writes each escape of a text in the same way, as it does for most
+/// prose.
+fn has_only_canonical_escapes(text: &str) -> bool {
+    let mut rest = text.as_bytes();
+    while let Some(at) = memchr(b'\\', rest) {
+        match &rest[at + 1..] {
+            [b'"' | b'\\' | b'n' | b'r' | b't', after @ ..] => rest = after,
+            _ => return false,
         }
     }
+    true
 }

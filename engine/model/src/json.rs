@@ -1,6 +1,8 @@
-//! Functions on JSON texts that must not be altered: the check of the depth before parsing, and
-//! merges and filters of metadata.
+//! Functions on JSON texts that must not be altered: their parts and their depth, and merges and
+//! filters of metadata.
 
+mod raw;
+pub mod scan;
 pub mod sliced_merge;
 pub mod surrogates;
 mod view;
@@ -10,8 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use memchr::memchr2;
 
+use crate::json::scan::{ANY_DEPTH, Members, Scanner, scan};
 use crate::limits::JSON_DEPTH_MAX;
 
+pub use raw::JsonBuf;
 pub use view::{Json, JsonObject};
 
 /// Whether a JSON text nests deeper than [`JSON_DEPTH_MAX`]. Checks only brackets outside strings;
@@ -73,7 +77,7 @@ pub fn string_end(text: &[u8], mut at: usize) -> usize {
 /// The position of the first quote or backslash from `at` on. Most of a text is in strings, so they
 /// are searched many bytes at once.
 #[inline(always)]
-pub(crate) fn quote_or_escape(text: &[u8], mut at: usize) -> Option<usize> {
+fn quote_or_escape(text: &[u8], mut at: usize) -> Option<usize> {
     // A name or a token ends before such a search has paid for its start.
     for _ in 0..2 {
         let Some(word) = text.get(at..)?.first_chunk() else { break };
@@ -99,61 +103,33 @@ fn first_match(word: u64, byte: u8) -> u64 {
     differences.wrapping_sub(ONES) & !differences & (ONES << 7)
 }
 
-/// The top-level fields of a text that is known to be a JSON object, since the HTTP layer has
-/// checked it: the name as a JSON string, and the text of the value. The value stays text. A parser
-/// that builds values treats some field names specially, and takes ten times as long.
-#[derive(Debug)]
-struct Members<'a> {
-    text: &'a str,
-    at: usize,
+/// The elements of a list. `None` for any other text, and if there are more than `most`: a body
+/// has room for millions.
+pub fn elements(text: &str, most: usize) -> Option<Vec<&str>> {
+    let mut elements = Vec::new();
+    scan(text, ANY_DEPTH, |scanner| {
+        scanner.list(|scanner| {
+            elements.push(scanner.passed(Scanner::value)?);
+            (elements.len() <= most).then_some(())
+        })
+    })?;
+    Some(elements)
 }
 
-fn members(text: &str) -> Members<'_> {
-    let at = text.find(|character: char| !character.is_ascii_whitespace()).unwrap_or(text.len());
-    let is_object = text.as_bytes().get(at) == Some(&b'{');
-    assert!(is_object, "metadata is stored only when it is a JSON object");
-    Members { text, at: at + 1 }
+/// The members of an object in their order, with names as JSON strings. `None` for any other text.
+pub fn raw_members(text: &str) -> Option<Vec<(&str, &str)>> {
+    let mut members = Vec::new();
+    scan(text, ANY_DEPTH, |scanner| {
+        scanner.object(|name, value| {
+            members.push((name, value));
+            Some(())
+        })
+    })?;
+    Some(members)
 }
 
-impl<'a> Iterator for Members<'a> {
-    type Item = (&'a str, &'a str);
-
-    fn next(&mut self) -> Option<(&'a str, &'a str)> {
-        let bytes = self.text.as_bytes();
-        let between = |byte: &u8| byte.is_ascii_whitespace() || matches!(byte, b',' | b':');
-        let skip = |at: usize| at + bytes[at..].iter().take_while(|byte| between(byte)).count();
-        let name_at = skip(self.at);
-        if bytes[name_at] == b'}' {
-            return None;
-        }
-        let name_end = string_end(bytes, name_at + 1);
-        let value_at = skip(name_end);
-        self.at = value_end(bytes, value_at);
-        Some((&self.text[name_at..name_end], &self.text[value_at..self.at]))
-    }
-}
-
-/// The position after a value that begins at `at`.
-fn value_end(text: &[u8], mut at: usize) -> usize {
-    let mut depth = 0_usize;
-    loop {
-        match text[at] {
-            b'"' => at = string_end(text, at + 1),
-            b'[' | b'{' => (depth, at) = (depth + 1, at + 1),
-            b']' | b'}' => (depth, at) = (depth - 1, at + 1),
-            // A number or a literal, or the bytes between two values.
-            _ => {
-                let ends = |byte: &u8| {
-                    byte.is_ascii_whitespace()
-                        || matches!(byte, b',' | b':' | b'"' | b'[' | b']' | b'{' | b'}')
-                };
-                at += text[at..].iter().position(ends).unwrap_or(text.len() - at).max(1);
-            }
-        }
-        if depth == 0 {
-            return at;
-        }
-    }
+fn members(metadata: &str) -> Members<'_> {
+    Members::of(metadata).expect("metadata is stored only when it is a JSON object")
 }
 
 /// The text of a JSON string; `None` for any other value, and for a string that is not valid text.

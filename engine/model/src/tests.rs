@@ -9,6 +9,7 @@ mod history;
 mod ids;
 mod intent;
 mod json;
+mod json_scan;
 mod json_view;
 mod legacy;
 mod packed;

@@ -10,13 +10,14 @@ use model::canonical::{Fingerprinter, Part, fingerprint_of, write_form};
 use model::command::{Append, AppendBatch, BatchEvent, Dedupe, Principal, Producer};
 use model::error::Code;
 use model::ids::SessionId;
+use model::json::elements;
 use model::limits::{BATCH_EVENTS_MAX, PRODUCER_NUMBER_MAX};
 use model::packed::{Envelope, Fragment};
 use model::run::{CLIENT_MARK, RUN_ENDED, RUN_TYPES, RunId};
 use serde_json::Value;
 
 use crate::identity::Identity;
-use crate::json::{JsonFields, elements, given, integer, integer_from, is_object, object, string};
+use crate::json::{JsonFields, given, integer, integer_from, is_object, object, string};
 
 thread_local! {
     /// The single appends of a core share its memory.

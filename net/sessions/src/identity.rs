@@ -6,10 +6,11 @@ use http::{Excerpt, Problem};
 use model::canonical::canonicalize;
 use model::command::Principal;
 use model::error::Code;
+use model::json::raw_members;
 use model::run::RunId;
 use serde_json::Value;
 
-use crate::json::{is_empty, is_object, raw_members, string};
+use crate::json::{is_empty, is_object, string};
 
 /// The name of the metadata field that holds the stamp.
 const STAMP: &str = "starcite_principal";

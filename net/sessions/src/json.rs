@@ -6,7 +6,6 @@
 
 pub mod error;
 mod fields;
-pub mod scan;
 
 pub use fields::Fields;
 
@@ -16,10 +15,8 @@ use http::Problem;
 use http::body::unmarked;
 use memchr::{memchr, memchr2_iter};
 use model::error::Code;
-use model::json::lossy_text;
+use model::json::scan::{ANY_DEPTH, Scanner, scan};
 use model::limits::{BATCH_EVENTS_MAX, JSON_DEPTH_MAX};
-
-use crate::json::scan::{Scanner, scan};
 
 macro_rules! members {
     ($($field:ident $name:literal,)*) => {
@@ -49,6 +46,13 @@ macro_rules! members {
                         self.present.0 |= 1 << Bit::$field as u32;
                         Some(&mut self.$field)
                     })*
+                    _ => None,
+                }
+            }
+
+            pub(crate) fn get(&self, name: &str) -> Option<&'a str> {
+                match name {
+                    $($name => self.$field,)*
                     _ => None,
                 }
             }
@@ -121,8 +125,6 @@ impl FieldSet {
     }
 }
 
-/// The most levels of a text that this program has written: a client's text may lie in it.
-const WRITTEN_DEPTH_MAX: usize = 2 * JSON_DEPTH_MAX;
 /// Estimates the events of a batch. Their fields are large, and a list that grows copies them.
 const USUAL_EVENT_BYTES: usize = 256;
 
@@ -146,7 +148,7 @@ impl<'a> JsonFields<'a> {
     pub fn read(text: &'a (impl AsRef<[u8]> + ?Sized)) -> Option<JsonFields<'a>> {
         let text = simdutf8::basic::from_utf8(text.as_ref()).ok()?;
         let mut fields = JsonFields::default();
-        scan(text, WRITTEN_DEPTH_MAX, |scanner| fields.fill(scanner))?;
+        scan(text, ANY_DEPTH, |scanner| fields.fill(scanner))?;
         Some(fields)
     }
 
@@ -175,7 +177,7 @@ impl<'a> JsonFields<'a> {
     /// other text, and if there are more than `most`.
     pub(crate) fn list(text: &'a str, most: usize) -> Option<Vec<JsonFields<'a>>> {
         let mut objects = Vec::new();
-        scan(text, WRITTEN_DEPTH_MAX, |scanner| read_objects(scanner, most, &mut objects))?;
+        scan(text, ANY_DEPTH, |scanner| read_objects(scanner, most, &mut objects))?;
         Some(objects)
     }
 
@@ -264,7 +266,7 @@ fn has_escape(text: &str) -> bool {
 pub(crate) fn payload_of(event: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(event).ok()?;
     let mut payload = None;
-    scan(text, WRITTEN_DEPTH_MAX, |scanner| {
+    scan(text, ANY_DEPTH, |scanner| {
         scanner.object(|name, value| {
             payload = (name == "\"payload\"").then_some(value);
             payload.is_none().then_some(())
@@ -276,19 +278,6 @@ pub(crate) fn payload_of(event: &[u8]) -> Option<&str> {
         !memchr2_iter(b'l', b'\\', rest).any(may_be_name)
     };
     payload.filter(is_last).or_else(|| JsonFields::read(text)?.payload)
-}
-
-/// The elements of a list that has passed [`JsonFields::parse`]. `None` for any other text, and if
-/// there are more than `most`: a body has room for millions.
-pub fn elements(text: &str, most: usize) -> Option<Vec<&str>> {
-    let mut elements = Vec::new();
-    scan(text, WRITTEN_DEPTH_MAX, |scanner| {
-        scanner.list(|scanner| {
-            elements.push(scanner.passed(Scanner::value)?);
-            (elements.len() <= most).then_some(())
-        })
-    })?;
-    Some(elements)
 }
 
 /// A field that is present and not `null`: most fields treat both alike.
@@ -331,28 +320,6 @@ pub fn is_object(text: &str) -> bool {
 pub(crate) fn is_empty(text: &str) -> bool {
     let inner = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
     inner.is_some_and(|inner| inner.trim_ascii().is_empty())
-}
-
-/// All fields of an object in their order, with decoded names. An unpaired surrogate in a name
-/// becomes U+FFFD.
-///
-/// # Errors
-/// `InvalidJson` if it is not an object.
-pub fn all(text: &str) -> Result<Vec<(Cow<'_, str>, &str)>, Code> {
-    let members = raw_members(text).ok_or(Code::InvalidJson)?.into_iter();
-    members.map(|(name, value)| Ok((lossy_text(name).ok_or(Code::InvalidJson)?, value))).collect()
-}
-
-/// All fields of an object in their order, with names as JSON strings. `None` for any other text.
-pub(crate) fn raw_members(text: &str) -> Option<Vec<(&str, &str)>> {
-    let mut members = Vec::new();
-    scan(text, WRITTEN_DEPTH_MAX, |scanner| {
-        scanner.object(|name, value| {
-            members.push((name, value));
-            Some(())
-        })
-    })?;
-    Some(members)
 }
 
 /// Parses an integer: a JSON number without fraction or exponent, or a string of digits with an

@@ -4,7 +4,7 @@ mod append;
 mod events_page;
 mod fragment;
 mod json_error;
-mod json_scan;
+mod json_fields;
 mod render;
 mod replay;
 mod scan;

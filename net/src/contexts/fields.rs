@@ -3,8 +3,7 @@
 use http::body::unmarked;
 use model::canonical::{canonicalize, write_form};
 use model::error::Code;
-use model::json::too_deep;
-use serde::de::IgnoredAny;
+use model::json::{Json, too_deep};
 use sessions::Input;
 use sessions::json::{Fields, digits};
 
@@ -18,16 +17,14 @@ pub(super) fn of_input(input: &Input) -> Result<Fields<'_>, Code> {
         std::str::from_utf8(body).ok().filter(|_| !too_deep(body)).ok_or(Code::InvalidJson)?;
     match Fields::of(text.trim_ascii_start())? {
         Some(fields) => Ok(fields),
-        None if text.is_empty() || serde_json::from_str::<IgnoredAny>(text).is_ok() => {
-            Ok(Fields::default())
-        }
+        None if text.is_empty() || Json::parse(text).is_ok() => Ok(Fields::default()),
         None => Err(Code::InvalidJson),
     }
 }
 
 /// The elements of an array that is known to be valid JSON; `None` if it is not an array.
 pub(super) fn elements(text: &str) -> Option<Vec<&str>> {
-    sessions::json::elements(text, usize::MAX)
+    model::json::elements(text, usize::MAX)
 }
 
 /// The non-negative integer in a JSON text; `None` if it is anything else.

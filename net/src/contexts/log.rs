@@ -9,10 +9,10 @@ use model::call::{self, Events};
 use model::context::{Kind, NewestPage};
 use model::error::Code;
 use model::ids::Seq;
+use model::json::Json;
 use model::limits::{MESSAGES_BYTES_MAX, PAGE_LIMIT_MAX};
 use model::redaction::is_redacted;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use sessions::client::Reader;
 use sessions::events_page::Pacer;
 
@@ -154,7 +154,7 @@ impl Newest {
 pub(super) struct Stored<'a> {
     pub(super) seq: u64,
     pub(super) payload: Payload<'a>,
-    pub(super) metadata: &'a RawValue,
+    pub(super) metadata: Json<'a>,
     pub(super) inserted_at: &'a str,
     /// A redacted message has no parts, and does not tell how it changed the window.
     #[serde(skip)]
@@ -174,8 +174,8 @@ struct Time<'a> {
 #[derive(Debug, Deserialize)]
 pub(super) struct Payload<'a> {
     #[serde(borrow)]
-    pub(super) role: &'a RawValue,
-    pub(super) parts: &'a RawValue,
+    pub(super) role: Json<'a>,
+    pub(super) parts: Json<'a>,
     pub(super) token_count: u64,
     #[serde(default)]
     pub(super) version: u64,
@@ -217,10 +217,10 @@ impl Stored<'_> {
         let Stored { seq, payload, metadata, inserted_at, is_redacted } = self;
         let kind = if *is_redacted { "\"type\":\"redacted\"," } else { "" };
         let Payload { role, parts, token_count, .. } = payload;
-        out.push_str(&format!("{{\"seq\":{seq},{kind}\"role\":{role},\"parts\":"));
-        out.push_str(parts.get());
+        out.push_str(&format!("{{\"seq\":{seq},{kind}\"role\":{},\"parts\":", role.text()));
+        out.push_str(parts.text());
         out.push_str(&format!(",\"token_count\":{token_count},\"metadata\":"));
-        out.push_str(metadata.get());
+        out.push_str(metadata.text());
         out.push_str(&format!(",\"inserted_at\":\"{inserted_at}\"}}"));
     }
 }

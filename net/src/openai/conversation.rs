@@ -11,6 +11,7 @@ use model::call;
 use model::command::Patch;
 use model::error::{Code, Refusal};
 use model::ids::SessionId;
+use model::json::elements;
 use model::limits::BATCH_EVENTS_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -19,7 +20,7 @@ use sessions::audit::{Action, Actor, Entry};
 use sessions::client::{Outcome, ReadKind, Reader};
 use sessions::creation::new_session;
 use sessions::deletion::{delete_session, redaction};
-use sessions::json::{Fields, JsonFields, elements};
+use sessions::json::{Fields, JsonFields};
 use sessions::{Client, Input, Scope, audit, event, session};
 
 use super::ItemIndexes;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use model::archived::Ownership;
 use model::health::Cause;
 use model::ids::{ArchiveId, SessionId};
+use model::json::JsonBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use serde_json::value::{RawValue, to_raw_value};
 
 use super::overview::response::{ArchiveRow, NodeRow};
 
@@ -67,7 +67,7 @@ pub struct ArchiveReport {
     pub advice: Option<String>,
     pub cluster: Option<String>,
     pub error: Option<String>,
-    pub holder: Option<Box<RawValue>>,
+    pub holder: Option<JsonBuf>,
     pub id: Option<String>,
     pub is_rejected_copy: bool,
     pub lasts_seconds: u64,
@@ -117,7 +117,7 @@ impl ArchiveState {
             layout: self.layout.map(str::to_owned),
             ownership,
             is_rejected_copy: matches!(self.ownership, Ownership::RejectedCopy { .. }),
-            holder: to_raw_value(&self.holder).ok(),
+            holder: Some(JsonBuf::of(&self.holder)),
             unrestored: self.unrestored.iter().map(name).collect(),
             owner: owner.map(hex),
             cluster: Some(hex(self.cluster)),

@@ -15,9 +15,9 @@ use http::meters::last_hour::History;
 use model::api::GroupRow;
 use model::cluster::{DataNode, MemberId, NameTag, NodeName};
 use model::health::Cause;
+use model::json::JsonBuf;
 use node::storage::data_dir::provenance::Provenance;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, Resources, ShardStatus, StartStep};
-use serde_json::value::to_raw_value;
 
 use super::archive::archives;
 use super::members::{Share, address, shares};
@@ -63,8 +63,8 @@ pub(crate) fn report(gateway: &Gateway, operator: Operator, history: History) {
     let cores_for_groups = cores.min(placement.shards().min(placement.groups()) as usize);
     stopper.status().set_reporter(move |status, readiness| {
         let report = NodeReport {
-            minutes: to_raw_value(&history.minutes()).ok(),
-            ten_seconds: to_raw_value(&history.steps()).ok(),
+            minutes: Some(JsonBuf::of(&history.minutes())),
+            ten_seconds: Some(JsonBuf::of(&history.steps())),
             core_loads: operator.core_threads.loads(status, cores),
             cores_for_groups: Some(cores_for_groups),
             ..own_report(&operator, status, readiness)

@@ -4,8 +4,8 @@
 use bytes::{Buf, Bytes};
 use http::ws::Frame;
 use model::api::Event;
-use serde_json::Value;
-use sessions::json::{JsonFields, all};
+use model::json::{Json, quoted};
+use sessions::json::JsonFields;
 
 /// The producer id of an event that was appended without a producer. The event's own seq stands in
 /// for its `producer_seq`.
@@ -60,12 +60,11 @@ fn format(event: Event, is_first: bool) -> (String, Option<Bytes>) {
 
 /// The fields of an event after its opening brace, without those that are `null` and must not be.
 fn without_nulls(json: &[u8]) -> String {
-    let text = std::str::from_utf8(json).expect("an event is JSON");
-    let members = all(text).expect("an event is an object").into_iter();
+    let members = Json::parse(json).expect("an event is JSON").members();
     let kept = members.filter(|(name, value)| {
-        *value != "null" || !matches!(&**name, "source" | "metadata" | "refs")
+        !value.is_null() || !matches!(&**name, "source" | "metadata" | "refs")
     });
     let texts: Vec<String> =
-        kept.map(|(name, value)| format!("{}:{value}", Value::from(name))).collect();
+        kept.map(|(name, value)| format!("{}:{}", quoted(&name), value.text())).collect();
     texts.join(",") + "}"
 }

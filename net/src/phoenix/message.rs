@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use model::json::{Json, JsonObject, quoted};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use sessions::json::string;
 
 /// The longest id of a join or a message, without quotes and escapes. Clients use counters.
@@ -41,24 +40,24 @@ pub(crate) struct Envelope {
 
 #[derive(Deserialize)]
 struct Array<'a>(
-    #[serde(borrow)] &'a RawValue,
-    #[serde(borrow)] &'a RawValue,
+    #[serde(borrow)] Json<'a>,
+    #[serde(borrow)] Json<'a>,
     #[serde(borrow)] Cow<'a, str>,
     #[serde(borrow)] Cow<'a, str>,
-    #[serde(borrow)] &'a RawValue,
+    #[serde(borrow)] Json<'a>,
 );
 
 #[derive(Deserialize)]
 struct Object<'a> {
     #[serde(borrow)]
-    join_ref: Option<&'a RawValue>,
+    join_ref: Option<Json<'a>>,
     #[serde(rename = "ref")]
-    reference: Option<&'a RawValue>,
+    reference: Option<Json<'a>>,
     #[serde(borrow)]
     topic: Cow<'a, str>,
     #[serde(borrow)]
     event: Cow<'a, str>,
-    payload: &'a RawValue,
+    payload: Json<'a>,
 }
 
 impl Format {
@@ -83,17 +82,17 @@ impl Format {
             Format::Arrays => {
                 let Array(join_ref, reference, topic, event, payload) =
                     serde_json::from_str(text).ok()?;
-                let (join_ref, reference) = (join_ref.get(), reference.get());
-                Message { join_ref, reference, topic, event, payload: payload.get() }
+                let (join_ref, reference) = (join_ref.text(), reference.text());
+                Message { join_ref, reference, topic, event, payload: payload.text() }
             }
             Format::Objects => {
                 let object: Object<'_> = serde_json::from_str(text).ok()?;
                 Message {
-                    join_ref: object.join_ref.map_or("null", RawValue::get),
-                    reference: object.reference.map_or("null", RawValue::get),
+                    join_ref: object.join_ref.map_or("null", Json::text),
+                    reference: object.reference.map_or("null", Json::text),
                     topic: object.topic,
                     event: object.event,
-                    payload: object.payload.get(),
+                    payload: object.payload.text(),
                 }
             }
         };

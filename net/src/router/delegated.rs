@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use http::Problem;
 use model::error::Code;
+use model::json::Json;
 use node::{Delegated, Gateway};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use sessions::client::{DECLINED, ReadKind, ReadParams, Reader};
 use sessions::session::tail::TailRequest;
 
@@ -33,8 +33,8 @@ async fn route(
     request: &str,
     indexes: &ItemIndexes,
 ) -> Result<Delegated, Problem> {
-    let (kind, json): (ReadKind, &RawValue) = parse(request)?;
-    let json = json.get();
+    let (kind, json): (ReadKind, Json<'_>) = parse(request)?;
+    let json = json.text();
     Ok(match kind {
         ReadKind::Events => {
             let params: ReadParams = parse(json)?;

@@ -9,13 +9,13 @@ use http::Problem;
 use http::body::unmarked;
 use model::api::Event;
 use model::error::Code;
+use model::json::scan::{Scanner, scan};
 use model::limits::{JSON_DEPTH_MAX, STREAM_MESSAGES_MAX};
 use model::redaction::is_redacted;
 use model::run::RUN_TYPES;
 use model::stream::JSON;
 use sessions::Identity;
 use sessions::deletion::redaction::is_notice;
-use sessions::json::scan::{Scanner, scan};
 use sessions::json::{JsonFields, error, is_object, string};
 use sessions::view::RunEvent;
 

@@ -5,9 +5,9 @@ use model::api::SessionRow;
 use model::context::{Compacted, Config, Kind, PartTypes, Policy, Replaced, SkipParts};
 use model::history::{ContextState, ImportedContext, WindowEntry};
 use model::ids::Seq;
+use model::json::JsonBuf;
 use model::life::Life;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::redaction_mark::Redactions;
@@ -20,7 +20,7 @@ pub struct ContextDocument {
     created_at: String,
     /// In the format of this program, so that the texts sort like the times.
     updated_at: String,
-    metadata: Box<RawValue>,
+    metadata: JsonBuf,
     last_seq: u64,
     state: StateDocument,
 }
@@ -39,7 +39,7 @@ impl ContextDocument {
     /// If stored data is not the JSON it should be.
     pub fn new(row: &SessionRow, state: &ContextState) -> Result<ContextDocument, String> {
         let ContextState { kind, context, window } = state.clone();
-        let state = StateDocument::new(context, window).map_err(|error| error.to_string())?;
+        let state = StateDocument::new(context, window)?;
         Ok(ContextDocument {
             id: row.id.as_str().to_owned(),
             kind: match kind {
@@ -48,7 +48,7 @@ impl ContextDocument {
             },
             created_at: row.created_at.to_string(),
             updated_at: row.updated_at.to_string(),
-            metadata: raw(&row.metadata).map_err(|error| error.to_string())?,
+            metadata: JsonBuf::parse(&*row.metadata)?,
             last_seq: row.last_seq.0,
             state,
         })
@@ -105,7 +105,7 @@ impl ContextDocument {
     fn settings(&self) -> (&str, bool, String) {
         let StateDocument { tombstoned, config, .. } = &self.state;
         let config = serde_json::to_string(config).expect("text and numbers can be written");
-        (self.metadata.get(), *tombstoned, config)
+        (self.metadata.text(), *tombstoned, config)
     }
 
     /// Its last message, and the state after it.
@@ -135,9 +135,9 @@ pub struct StateDocument {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct ConfigLine {
     token_budget: u64,
-    trigger_ratio: Box<RawValue>,
+    trigger_ratio: JsonBuf,
     trigger: u64,
-    policy: Box<RawValue>,
+    policy: JsonBuf,
     compaction: Compaction,
 }
 
@@ -166,7 +166,7 @@ struct Entry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     part_types: Option<Vec<Box<str>>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    message: Option<Box<RawValue>>,
+    message: Option<JsonBuf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     message_seq: Option<u64>,
 }
@@ -181,7 +181,7 @@ impl StateDocument {
     pub fn new(
         context: ImportedContext,
         window: Vec<WindowEntry>,
-    ) -> Result<StateDocument, serde_json::Error> {
+    ) -> Result<StateDocument, String> {
         let ImportedContext { tombstoned, version, config, compacted } = context;
         Ok(StateDocument {
             tombstoned,
@@ -208,13 +208,13 @@ impl StateDocument {
 }
 
 impl ConfigLine {
-    fn new(config: Config) -> Result<ConfigLine, serde_json::Error> {
+    fn new(config: Config) -> Result<ConfigLine, String> {
         let Config { token_budget, trigger_ratio, trigger, policy, policy_json } = config;
         Ok(ConfigLine {
             token_budget,
-            trigger_ratio: raw(&trigger_ratio)?,
+            trigger_ratio: JsonBuf::parse(&*trigger_ratio)?,
             trigger,
-            policy: raw(&policy_json)?,
+            policy: JsonBuf::parse(&*policy_json)?,
             compaction: match policy {
                 Policy::LastN(limit) => Compaction::LastN { limit },
                 Policy::SkipParts(SkipParts { limit, prefixes }) => {
@@ -228,7 +228,7 @@ impl ConfigLine {
     fn into_config(self) -> Config {
         Config {
             token_budget: self.token_budget,
-            trigger_ratio: self.trigger_ratio.get().into(),
+            trigger_ratio: self.trigger_ratio.text().into(),
             trigger: self.trigger,
             policy: match self.compaction {
                 Compaction::LastN { limit } => Policy::LastN(limit),
@@ -237,31 +237,27 @@ impl ConfigLine {
                 }
                 Compaction::Manual => Policy::Manual,
             },
-            policy_json: self.policy.get().into(),
+            policy_json: self.policy.text().into(),
         }
     }
 }
 
 impl Entry {
-    fn new(entry: WindowEntry) -> Result<Entry, serde_json::Error> {
+    fn new(entry: WindowEntry) -> Result<Entry, String> {
         let WindowEntry { tokens, bytes, seq, part_types, replaced } = entry;
         let part_types = match part_types {
             PartTypes::Text => None,
             PartTypes::Listed(types) => Some(types),
         };
         let message_seq = replaced.as_ref().and_then(|replaced| replaced.seq);
-        let message = replaced.map(|replaced| raw(&replaced.json)).transpose()?;
+        let message = replaced.map(|replaced| JsonBuf::parse(&*replaced.json)).transpose()?;
         Ok(Entry { tokens, bytes, seq, part_types, message, message_seq })
     }
 
     fn into_entry(self) -> WindowEntry {
         let Entry { tokens, bytes, seq, part_types, message, message_seq } = self;
         let part_types = part_types.map_or(PartTypes::Text, PartTypes::Listed);
-        let replaced = message.map(|json| Replaced { seq: message_seq, json: json.get().into() });
+        let replaced = message.map(|json| Replaced { seq: message_seq, json: json.text().into() });
         WindowEntry { tokens, bytes, seq, part_types, replaced }
     }
-}
-
-fn raw(json: &str) -> Result<Box<RawValue>, serde_json::Error> {
-    RawValue::from_string(json.to_owned())
 }

@@ -6,12 +6,11 @@ use model::canonical::fingerprint;
 use model::history::ImportedDedupe;
 use model::ids::{Micros, Seq};
 use model::json::surrogates::find_unpaired;
-use model::json::{Json, JsonObject};
+use model::json::{Json, JsonBuf, JsonObject};
 use model::redaction::{is_redacted, redact};
 use model::run::without_client_mark;
 use serde::Deserialize;
 use serde_json::Number;
-use serde_json::value::RawValue;
 
 use crate::formats::timestamp;
 
@@ -70,7 +69,7 @@ impl Line {
             let (before, time) = rest.split_at(memchr::memrchr(b'"', rest)? + 1);
             before.ends_with(b",\"inserted_at\":\"").then_some(time)
         };
-        let member = || Some(Members::read(&self.json).ok()?.inserted_at.get().trim_matches('"'));
+        let member = || Some(Members::read(&self.json).ok()?.inserted_at.text().trim_matches('"'));
         last().or_else(|| member().map(str::as_bytes)).unwrap_or_default()
     }
 }
@@ -88,17 +87,17 @@ fn own_seq(json: &[u8]) -> Option<Seq> {
 pub struct Members<'a> {
     seq: u64,
     #[serde(borrow, rename = "type")]
-    kind: &'a RawValue,
-    payload: &'a RawValue,
-    actor: Option<&'a RawValue>,
-    producer_id: Option<&'a RawValue>,
-    producer_seq: Option<&'a RawValue>,
-    tenant_id: Option<&'a RawValue>,
-    source: Option<&'a RawValue>,
-    metadata: Option<&'a RawValue>,
-    refs: Option<&'a RawValue>,
-    idempotency_key: Option<&'a RawValue>,
-    inserted_at: &'a RawValue,
+    kind: Json<'a>,
+    payload: Json<'a>,
+    actor: Option<Json<'a>>,
+    producer_id: Option<Json<'a>>,
+    producer_seq: Option<Json<'a>>,
+    tenant_id: Option<Json<'a>>,
+    source: Option<Json<'a>>,
+    metadata: Option<Json<'a>>,
+    refs: Option<Json<'a>>,
+    idempotency_key: Option<Json<'a>>,
+    inserted_at: Json<'a>,
 }
 
 /// The key that identifies a retry of an append.
@@ -130,7 +129,7 @@ impl<'a> Members<'a> {
     /// # Errors
     /// If no fingerprint can be computed.
     pub fn recognized(&self) -> Result<Option<Recognized>, String> {
-        let counter = self.producer_seq.and_then(|counter| counter.get().parse::<u64>().ok());
+        let counter = self.producer_seq.and_then(Json::as_u64);
         let (producer, key) = (text(self.producer_id), text(self.idempotency_key));
         let (wrap, name, counter): (fn(ImportedDedupe) -> Recognized, _, _) =
             match (producer, counter, key) {
@@ -138,13 +137,13 @@ impl<'a> Members<'a> {
                 (_, _, Some(name)) => (Recognized::Key, name, 0),
                 _ => return Ok(None),
             };
-        let json = |member: Option<&'a RawValue>| member.map_or("null", RawValue::get);
+        let json = |member: Option<Json<'a>>| member.map_or("null", Json::text);
         // The server adds its mark after it has hashed the append.
         let metadata = without_client_mark(json(self.metadata));
         // In the order in which an append is hashed.
         let texts = [
-            self.kind.get(),
-            self.payload.get(),
+            self.kind.text(),
+            self.payload.text(),
             json(self.actor),
             json(self.source),
             &metadata,
@@ -158,13 +157,13 @@ impl<'a> Members<'a> {
     }
 
     fn as_clients_see_it(&self) -> String {
-        let mut json = format!("{{\"seq\":{},\"type\":{}", self.seq, self.kind);
+        let mut json = format!("{{\"seq\":{},\"type\":{}", self.seq, self.kind.text());
         // The first version stored the payload's text as a string. Databases omit the time zone.
-        let payload = text(Some(self.payload)).and_then(|text| RawValue::from_string(text).ok());
-        let at = self.inserted_at.get().trim_matches('"');
+        let payload = text(Some(self.payload)).and_then(|text| JsonBuf::parse(&text).ok());
+        let at = self.inserted_at.text().trim_matches('"');
         let at = format!("\"{}\"", timestamp::zoned(at));
         let members = [
-            ("payload", Some(payload.as_deref().unwrap_or(self.payload))),
+            ("payload", Some(payload.as_ref().map_or(self.payload, JsonBuf::as_json))),
             ("actor", self.actor),
             ("producer_id", self.producer_id),
             ("producer_seq", self.producer_seq),
@@ -176,7 +175,7 @@ impl<'a> Members<'a> {
         ];
         for (name, value) in members {
             if let Some(value) = value {
-                json.push_str(&format!(",\"{name}\":{value}"));
+                json.push_str(&format!(",\"{name}\":{}", value.text()));
             }
         }
         json.push_str(&format!(",\"inserted_at\":{at}}}"));
@@ -184,8 +183,8 @@ impl<'a> Members<'a> {
     }
 }
 
-fn text(member: Option<&RawValue>) -> Option<String> {
-    serde_json::from_str(member?.get()).ok()
+fn text(member: Option<Json<'_>>) -> Option<String> {
+    member?.as_str().map(Into::into)
 }
 
 /// Whether two lines hold the same event. Other versions write missing members as `null` or `{}`,

@@ -2,9 +2,9 @@
 
 use model::ending::NumberedLife;
 use model::ids::SessionId;
+use model::json::JsonBuf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use crate::formats::digest::{self, hex};
 
@@ -12,22 +12,22 @@ use crate::formats::digest::{self, hex};
 struct Sealed {
     #[serde(with = "hex")]
     checksum: u64,
-    content: Box<RawValue>,
+    content: JsonBuf,
 }
 
 pub(crate) fn seal(content: &impl Serialize) -> String {
     const PLAIN: &str = "text and numbers can be written";
-    let content = serde_json::value::to_raw_value(content).expect(PLAIN);
-    let checksum = digest::of_bytes(content.get().as_bytes());
+    let content = JsonBuf::of(content);
+    let checksum = digest::of_bytes(content.text().as_bytes());
     serde_json::to_string(&Sealed { checksum, content }).expect(PLAIN)
 }
 
 pub(crate) fn unseal<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     let sealed: Sealed = serde_json::from_slice(json).map_err(|error| error.to_string())?;
-    if digest::of_bytes(sealed.content.get().as_bytes()) != sealed.checksum {
+    if digest::of_bytes(sealed.content.text().as_bytes()) != sealed.checksum {
         return Err("its checksum does not match".to_owned());
     }
-    serde_json::from_str(sealed.content.get()).map_err(|error| error.to_string())
+    serde_json::from_str(sealed.content.text()).map_err(|error| error.to_string())
 }
 
 /// The members of a document that name a life.

@@ -5,10 +5,10 @@ use model::command::Principal;
 use model::ending::NumberedLife;
 use model::fork::ForkOrigin;
 use model::ids::{Micros, Seq, SessionId};
+use model::json::JsonBuf;
 use model::redaction::Ranges;
 use model::stream::StreamSettings;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use crate::formats::digest::hex;
 use crate::formats::timestamp;
@@ -23,7 +23,7 @@ pub struct SessionDocument {
     tenant_id: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     creator_principal: Option<Creator>,
-    metadata: Option<Box<RawValue>>,
+    metadata: Option<JsonBuf>,
     created_at: String,
     #[serde(default, with = "hex", skip_serializing_if = "hex::is_zero")]
     pub generation: u64,
@@ -98,7 +98,7 @@ impl SessionDocument {
                 id: Some(id.to_string()),
                 kind: Some(kind.to_string()),
             }),
-            metadata: Some(RawValue::from_string(metadata).expect("stored metadata is JSON")),
+            metadata: Some(JsonBuf::parse(&metadata).expect("stored metadata is JSON")),
             created_at: row.created_at.to_string(),
             generation,
             updated_at: Some(row.updated_at.to_string()),
@@ -194,7 +194,7 @@ impl SessionDocument {
         Ok(SessionRow {
             id: SessionId::new(self.id.as_str()).ok_or("the id is empty")?,
             title: self.title.as_deref().map(Into::into),
-            metadata: self.metadata.as_ref().map_or("{}", |metadata| metadata.get()).into(),
+            metadata: self.metadata.as_ref().map_or("{}", JsonBuf::text).into(),
             creator: Principal {
                 tenant_id: tenant.into(),
                 id: part(creator.and_then(|creator| creator.id.as_ref()), "service"),

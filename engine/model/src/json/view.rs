@@ -8,10 +8,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde_json::value::RawValue;
+use serde::de::IgnoredAny;
 
+use super::scan::{ANY_DEPTH, Members, Scanner, scan};
 use super::surrogates::find_unpaired;
-use super::{is_deeper, lossy_text, members, text_of, value_end};
+use super::{elements, is_deeper, lossy_text, text_of};
 use crate::canonical::write_form;
 
 /// The most levels of [`Json::parse_strict`], which are those that `serde_json` accepts.
@@ -19,7 +20,7 @@ const STRICT_DEPTH_MAX: usize = 127;
 
 /// A valid JSON text without surrounding white space. The default is `null`.
 #[derive(Debug, Clone, Copy)]
-pub struct Json<'a>(&'a str);
+pub struct Json<'a>(pub(super) &'a str);
 
 /// The members of an object by name. If a name occurs twice, the last member counts.
 pub type JsonObject<'a> = BTreeMap<Cow<'a, str>, Json<'a>>;
@@ -30,8 +31,11 @@ impl<'a> Json<'a> {
     /// # Errors
     /// Why the text is not JSON.
     pub fn parse(text: &'a (impl AsRef<[u8]> + ?Sized)) -> Result<Json<'a>, String> {
-        let raw = serde_json::from_slice::<&RawValue>(text.as_ref());
-        raw.map(Json::from).map_err(|error| error.to_string())
+        let text = str::from_utf8(text.as_ref()).map_err(|error| error.to_string())?;
+        match scan(text, ANY_DEPTH, Scanner::value) {
+            Some(()) => Ok(Json(text.trim_ascii())),
+            None => Err(syntax_error(text)),
+        }
     }
 
     /// Accepts only an object whose strings are all valid text, and which has at most 127 levels.
@@ -86,23 +90,17 @@ impl<'a> Json<'a> {
     }
 
     pub fn as_array(self) -> Option<Vec<Json<'a>>> {
-        let mut rest = self.0.strip_prefix('[')?;
-        let mut elements = Vec::new();
-        loop {
-            rest = rest.trim_ascii_start();
-            if rest.starts_with(']') {
-                return Some(elements);
-            }
-            rest = rest.strip_prefix(',').unwrap_or(rest).trim_ascii_start();
-            let (element, after) = rest.split_at(value_end(rest.as_bytes(), 0));
-            elements.push(Json(element));
-            rest = after;
-        }
+        Some(elements(self.0, usize::MAX)?.into_iter().map(Json).collect())
     }
 
     /// An unpaired surrogate in a name becomes U+FFFD.
     pub fn as_object(self) -> Option<JsonObject<'a>> {
         self.is_object().then(|| self.members().collect())
+    }
+
+    /// `None` also if a name has an unpaired surrogate.
+    pub fn as_exact_object(self) -> Option<JsonObject<'a>> {
+        Members::of(self.0)?.map(|(name, value)| Some((text_of(name)?, Json(value)))).collect()
     }
 
     /// An object's last member of that name, even if it is `null`. Each call scans the object.
@@ -115,21 +113,23 @@ impl<'a> Json<'a> {
         self.get(name).unwrap_or_default()
     }
 
-    fn members(self) -> impl Iterator<Item = (Cow<'a, str>, Json<'a>)> {
-        let all = self.is_object().then(|| members(self.0)).into_iter().flatten();
+    /// An object's members in their order, with names as in [`Json::as_object`].
+    pub fn members(self) -> impl Iterator<Item = (Cow<'a, str>, Json<'a>)> {
+        let all = Members::of(self.0).into_iter().flatten();
         all.map(|(name, value)| (lossy_text(name).unwrap_or_default(), Json(value)))
     }
+}
+
+/// The scanner keeps no cause or place, which only an invalid text needs.
+#[cold]
+fn syntax_error(text: &str) -> String {
+    let error = serde_json::from_str::<IgnoredAny>(text).err();
+    error.map_or_else(|| "it is not JSON".to_owned(), |error| error.to_string())
 }
 
 impl Default for Json<'_> {
     fn default() -> Self {
         Json("null")
-    }
-}
-
-impl<'a> From<&'a RawValue> for Json<'a> {
-    fn from(raw: &'a RawValue) -> Json<'a> {
-        Json(raw.get())
     }
 }
 

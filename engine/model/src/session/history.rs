@@ -6,7 +6,6 @@ mod run_event;
 
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use crate::canonical::{canonicalize, fingerprint};
 use crate::command::Principal;
@@ -331,7 +330,7 @@ fn ensure(is_so: bool, what: impl ToString) -> Result<(), String> {
 }
 
 fn is_json(text: &str) -> bool {
-    serde_json::from_str::<&RawValue>(text).is_ok()
+    crate::json::Json::parse(text).is_ok()
 }
 
 /// Whether a text is an object that can be parsed again. Half of a surrogate pair is valid JSON,

@@ -1,7 +1,8 @@
 use proptest::prelude::*;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::json::Json;
+use crate::json::{Json, JsonBuf};
 
 fn any_value() -> impl Strategy<Value = Value> {
     let text = || "[a\"\\\\\n \u{e9}\\[\\]{},:]{0,4}";
@@ -62,6 +63,36 @@ fn the_private_names_of_serde_are_only_names() {
         let text = json!({"a": {name: "1"}}).to_string();
         let inner = Json::parse_strict(text.as_bytes()).unwrap()["a"];
         assert!(inner.as_u64().is_none() && inner.member(name).is_str("1"));
+    }
+}
+
+/// This fails if `serde_json` changes the private name by which it passes raw text.
+#[test]
+fn a_field_keeps_its_text_through_serde() {
+    #[derive(Serialize, Deserialize)]
+    struct Line<'a> {
+        #[serde(borrow)]
+        borrowed: Json<'a>,
+        owned: Option<JsonBuf>,
+    }
+    let line = |json: &str| format!(r#"{{"borrowed":{json},"owned":{json}}}"#);
+
+    let deep = "[".repeat(100_000) + &"]".repeat(100_000);
+    for json in [
+        r#"{"$serde_json::private::RawValue":"1"}"#,
+        r#"[{"a": {"$serde_json::private::RawValue":"{"}}]"#,
+        r#"{"\u0024serde_json::private::RawValue":1.0}"#,
+        r#""\ud83d""#,
+        &deep,
+    ] {
+        let text = line(json);
+        let read: Line<'_> = serde_json::from_str(&text).unwrap();
+        assert_eq!(read.borrowed.text(), json);
+        assert_eq!(read.owned, JsonBuf::parse(json).ok());
+        assert_eq!(serde_json::to_string(&read).unwrap(), text);
+    }
+    for invalid in ["{", "[1,]", "01", "\"\\x\"", "tru"] {
+        assert!(serde_json::from_str::<Line<'_>>(&line(invalid)).is_err(), "{invalid}");
     }
 }
 

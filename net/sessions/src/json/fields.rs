@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 
 use http::Problem;
-use http::body::unmarked;
 use model::error::Code;
-use serde_json::Value;
+use model::json::scan::{ANY_DEPTH, Scanner, scan};
+use model::json::{lossy_text, quoted};
 
-use super::{all, given, is_object, parse_with, string};
+use super::{given, is_object, parse_with, string};
 
-/// The fields of a JSON object, in their order.
+/// The fields of a JSON object, in their order. An unpaired surrogate in a name becomes U+FFFD.
 #[derive(Debug, Default)]
 pub struct Fields<'a>(Vec<(Cow<'a, str>, &'a str)>);
 
@@ -19,9 +19,9 @@ impl<'a> Fields<'a> {
     /// # Errors
     /// `InvalidJson`, with the cause and its position.
     pub fn parse(body: &'a [u8]) -> Result<Fields<'a>, Problem> {
-        parse_with(body, |scanner| scanner.object(|_, _| Some(())))?;
-        let text = std::str::from_utf8(unmarked(body)).expect("it was parsed");
-        Ok(Fields::of(text.trim_ascii_start())?.unwrap_or_default())
+        let mut fields = Fields::default();
+        parse_with(body, |scanner| fields.fill(scanner))?;
+        Ok(fields)
     }
 
     /// Parses a field that is known to be valid JSON; `None` if it is not an object.
@@ -29,7 +29,17 @@ impl<'a> Fields<'a> {
     /// # Errors
     /// `InvalidJson` if it is not valid.
     pub fn of(text: &'a str) -> Result<Option<Fields<'a>>, Code> {
-        if is_object(text) { all(text).map(Fields).map(Some) } else { Ok(None) }
+        if !is_object(text) {
+            return Ok(None);
+        }
+        let mut fields = Fields::default();
+        scan(text, ANY_DEPTH, |scanner| fields.fill(scanner)).ok_or(Code::InvalidJson)?;
+        Ok(Some(fields))
+    }
+
+    /// Takes the fields of the object that comes next.
+    fn fill(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
+        scanner.object(|name, value| lossy_text(name).map(|name| self.0.push((name, value))))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -44,7 +54,7 @@ impl<'a> Fields<'a> {
     /// The object with another value for one field.
     pub fn with(&self, name: &str, value: &str) -> String {
         let field = |(known, text): (&str, &str)| {
-            format!("{}:{}", Value::from(known), if known == name { value } else { text })
+            format!("{}:{}", quoted(known), if known == name { value } else { text })
         };
         format!("{{{}}}", self.each().map(field).collect::<Vec<String>>().join(","))
     }

@@ -8,13 +8,13 @@ use http::{Excerpt, Problem};
 use model::error::Code;
 use model::history::ImportedSession;
 use model::ids::{Micros, SessionId};
-use model::json::quoted;
+use model::json::{elements, quoted};
 use model::limits::BODY_BYTES_MAX;
 
 use super::{ID_BYTES, create};
 use crate::event;
 use crate::identity::Identity;
-use crate::json::{Fields, JsonFields, elements, string};
+use crate::json::{Fields, JsonFields, string};
 
 const CHAT_FIELDS: [&str; 7] =
     ["id", "owner", "title", "metadata", "archived", "created_at", "events"];

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use http::{Excerpt, Problem};
 use model::error::Code;
-use model::json::quoted;
+use model::json::{elements, quoted};
 use model::limits::REMOVED_KEYS_MAX;
 
-use crate::json::{Fields, JsonFields, elements, given, string};
+use crate::json::{Fields, JsonFields, given, string};
 
 /// The keys, sorted and each once; empty if the request removes none.
 ///

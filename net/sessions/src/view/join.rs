@@ -3,9 +3,7 @@
 use std::ops::Range;
 
 use model::canonical::write_form;
-use model::json::lossy_text;
-
-use crate::json::{elements, raw_members};
+use model::json::{elements, lossy_text, raw_members};
 
 /// Members in which the chunks of one answer differ: padding, counters, times and token counts.
 const IGNORED: [&str; 9] = [

@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use model::json::string_end;
+
 /// The shortest Base64 text that is treated as a file. Shorter ones count less as text than as a
 /// file.
 const BASE64_MIN: usize = 512;
@@ -15,7 +17,7 @@ pub(super) fn take_out(part: &str) -> (Cow<'_, str>, u64) {
     let (mut without, mut files, mut rest) = (String::new(), 0, part);
     while let Some(quote) = rest.find('"') {
         let (before, after) = rest.split_at(quote + 1);
-        let (text, after) = after.split_at(string_end(after));
+        let (text, after) = after.split_at(string_end(after.as_bytes(), 0) - 1);
         without.push_str(before);
         if is_data_url(text) || is_base64(text) {
             files += 1;
@@ -29,17 +31,6 @@ pub(super) fn take_out(part: &str) -> (Cow<'_, str>, u64) {
     }
     without.push_str(rest);
     (without.into(), files)
-}
-
-/// Where a JSON string ends. `text` begins after its opening quote.
-fn string_end(text: &str) -> usize {
-    let mut is_escaped = false;
-    let end = text.bytes().position(|byte| {
-        let ends = byte == b'"' && !is_escaped;
-        is_escaped = byte == b'\\' && !is_escaped;
-        ends
-    });
-    end.expect("the part was read as JSON")
 }
 
 /// `data:[TYPE][;PARAMETER...],CONTENT` with a type or as Base64: other texts may begin with

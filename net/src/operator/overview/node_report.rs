@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use serde::de::value::MapDeserializer;
+use model::json::{Json, JsonBuf};
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
 
 use crate::operator::archive::ArchiveReport;
 
@@ -50,7 +49,7 @@ pub struct NodeReport {
     pub groups_not_ready: u64,
     pub io: Option<String>,
     pub memory_bytes: u64,
-    pub minutes: Option<Box<RawValue>>,
+    pub minutes: Option<JsonBuf>,
     /// Whether the disk lacks space for anything, be it only the copy of one group.
     pub no_space: bool,
     /// The cause of each notice.
@@ -75,7 +74,7 @@ pub struct NodeReport {
     /// `backup` or `copy`, until the node is up to date.
     pub started_on: Option<String>,
     pub tails: u64,
-    pub ten_seconds: Option<Box<RawValue>>,
+    pub ten_seconds: Option<JsonBuf>,
     pub unhealable_group: Option<u32>,
     pub unrepaired_session: Option<String>,
     pub uptime_ms: u128,
@@ -103,7 +102,7 @@ pub struct CoreLoad {
 #[derive(Debug, Clone, Serialize)]
 #[serde(transparent)]
 pub struct ReceivedReport {
-    json: Box<RawValue>,
+    json: JsonBuf,
     #[serde(skip)]
     pub(crate) fields: NodeReport,
     /// The keys whose values this version cannot read. Their fields have the defaults.
@@ -127,20 +126,21 @@ impl NodeReport {
 
 impl ReceivedReport {
     pub(crate) fn parse(json: &[u8]) -> ReceivedReport {
-        ReceivedReport::of_json(serde_json::from_slice(json).unwrap_or_default())
+        ReceivedReport::of_json(Json::parse(json).unwrap_or_default().into())
     }
 
     /// Reads each key by itself, so that an unreadable one hides no other problem.
-    fn of_json(json: Box<RawValue>) -> ReceivedReport {
-        let read = |members: &[(&str, &RawValue)]| -> serde_json::Result<NodeReport> {
-            NodeReport::deserialize(MapDeserializer::new(members.iter().copied()))
+    fn of_json(json: JsonBuf) -> ReceivedReport {
+        let read = |members: &[(&str, Json<'_>)]| -> serde_json::Result<NodeReport> {
+            let object = JsonBuf::of(&BTreeMap::from_iter(members.iter().copied()));
+            serde_json::from_str(object.text())
         };
-        let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json.get()) else {
+        let Some(members) = json.as_json().as_object() else {
             let unreadable = vec!["any key".to_owned()];
             return ReceivedReport { json, fields: NodeReport::default(), unreadable };
         };
 
-        let members = members.iter().map(|(key, value)| (key.as_str(), *value));
+        let members = members.iter().map(|(key, value)| (&**key, *value));
         let (readable, rest): (Vec<_>, Vec<_>) = members.partition(|one| read(&[*one]).is_ok());
         let fields = read(&readable).expect("each member is readable, and occurs once");
         let unreadable = rest.iter().map(|(key, _)| format!("`{key}`")).collect();
@@ -150,13 +150,13 @@ impl ReceivedReport {
 
 impl From<NodeReport> for ReceivedReport {
     fn from(report: NodeReport) -> ReceivedReport {
-        ReceivedReport::of_json(to_raw_value(&report).expect("a report has only text as keys"))
+        ReceivedReport::of_json(JsonBuf::of(&report))
     }
 }
 
 impl<'de> Deserialize<'de> for ReceivedReport {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ReceivedReport, D::Error> {
-        Box::deserialize(deserializer).map(ReceivedReport::of_json)
+        JsonBuf::deserialize(deserializer).map(ReceivedReport::of_json)
     }
 }
 

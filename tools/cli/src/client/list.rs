@@ -2,9 +2,9 @@
 
 use clap::{Args, value_parser};
 use model::fence::Creators;
+use model::json::JsonBuf;
 use model::limits::LIST_LIMIT_MAX;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use crate::base::failure::Failure;
 use crate::base::output;
@@ -55,7 +55,7 @@ pub(crate) struct List {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Page<R = Box<RawValue>> {
+pub(super) struct Page<R = JsonBuf> {
     pub(super) sessions: Vec<R>,
     pub(super) next_cursor: Option<String>,
     #[serde(default)]
@@ -125,7 +125,7 @@ impl List {
     fn print(&self, page: &Page, table: &mut Table) -> Result<u64, Failure> {
         let mut count = 0;
         for json in &page.sessions {
-            let row: Row = serde_json::from_str(json.get()).map_err(unclear)?;
+            let row: Row = serde_json::from_str(json.text()).map_err(unclear)?;
             // A server of 0.4.0 ignores this filter.
             if self.tenant.as_ref().is_some_and(|it| *it != row.creator_principal.tenant_id) {
                 continue;
@@ -133,7 +133,7 @@ impl List {
             count += 1;
             if self.json {
                 // Line breaks in strings are escaped, so these are between members.
-                output::line(&json.get().replace(['\n', '\r'], " "))?;
+                output::line(&json.text().replace(['\n', '\r'], " "))?;
             } else {
                 table.push(row);
             }

@@ -15,10 +15,10 @@ use model::config::{self, ArchiveSettings, Variable};
 use model::error::Fatal;
 use model::fork::is_keeper;
 use model::ids::{Micros, Seq, SessionId};
+use model::json::Json;
 use model::life::Life;
 use serde::Serialize;
 use serde_json::json;
-use serde_json::value::RawValue;
 
 use crate::base::failure::Failure;
 use crate::base::output;
@@ -192,7 +192,7 @@ struct Listed<'a> {
     title: Option<&'a str>,
     tenant_id: &'a str,
     /// Not parsed: it may hold half a surrogate pair.
-    metadata: &'a RawValue,
+    metadata: Json<'a>,
     created_at: String,
     updated_at: String,
     version: u64,
@@ -205,7 +205,7 @@ fn list(row: &SessionRow) -> Result<(), Failure> {
         id: row.id.as_str(),
         title: row.title.as_deref(),
         tenant_id: &row.creator.tenant_id,
-        metadata: serde_json::from_str(&metadata).map_err(Failure::failed)?,
+        metadata: Json::parse(&metadata).map_err(Failure::failed)?,
         created_at: row.created_at.to_string(),
         updated_at: row.updated_at.to_string(),
         version: row.version,

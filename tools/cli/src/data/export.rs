@@ -12,6 +12,7 @@ use archive::Redactions;
 use clap::Args;
 use model::ids::Seq;
 use model::intent::is_private;
+use model::json::JsonBuf;
 use node::storage::offline::OfflineDir;
 use shard::offline::StoredSession;
 
@@ -68,9 +69,8 @@ impl Export {
         };
         // The export of one chat may go to its user, who must not learn of other callers.
         let restrictions = is_all.then(|| restrictions::collect(&dir, archive.as_ref()));
-        let restrictions = restrictions
-            .filter(|it| !it.is_empty())
-            .map(|it| serde_json::value::to_raw_value(&it.to_json()).expect("it is plain data"));
+        let restrictions =
+            restrictions.filter(|it| !it.is_empty()).map(|it| JsonBuf::of(&it.to_json()));
         out.line(&Line::Export(Begin { format: FORMAT, restrictions }))?;
         losses.read(&dir, |losses, shard, sessions| {
             let mut is_wanted = |id: &str| !is_private(id) && (is_all || missing.remove(id));
@@ -214,7 +214,7 @@ impl Printer {
             losses.note(&format!("session {id} has a damaged block after event {own_last}: {why}"));
         }
         let line = SessionLine::new(state, pieces);
-        let mut line = line.map_err(|error| damaged(session, &error.to_string()))?;
+        let mut line = line.map_err(|error| damaged(session, &error))?;
         if last < session.last_seq() || from.sessions.may_be_incomplete(session) {
             note(&format!("is possibly incomplete: it is exported with {last} events"));
             line.possibly_incomplete = true;

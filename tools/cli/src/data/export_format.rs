@@ -27,10 +27,10 @@ use model::expiry::Expiry;
 use model::history::{Import, ImportedDedupe, ImportedSession, ImportedWindow, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
 use model::json;
+use model::json::JsonBuf;
 use model::run::RunId;
 use model::stream::{StreamFork, StreamSettings};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 pub(crate) use archived::ArchivedSession;
 pub(crate) use digests::{PIECE_BYTES, PIECE_EVENTS, Pieces, Proof};
@@ -63,7 +63,7 @@ pub(crate) struct Export {
     pub(crate) format: u32,
     /// Suspensions and revocations. Older versions ignore them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) restrictions: Option<Box<RawValue>>,
+    pub(crate) restrictions: Option<JsonBuf>,
 }
 
 /// The totals of an export.
@@ -83,7 +83,7 @@ pub(crate) struct SessionLine {
     kind: KindWord,
     #[serde(default, deserialize_with = "title")]
     title: Option<String>,
-    metadata: Box<RawValue>,
+    metadata: JsonBuf,
     creator: Creator,
     created_at: String,
     updated_at: String,
@@ -150,7 +150,7 @@ struct LostEvent {
     run: u64,
     #[serde(rename = "type")]
     kind: String,
-    payload: Box<RawValue>,
+    payload: JsonBuf,
 }
 
 /// What a session has that was made as a stream.
@@ -208,10 +208,7 @@ impl SessionLine {
     ///
     /// # Errors
     /// If stored data is not the JSON it should be.
-    pub(crate) fn new(
-        state: SessionState,
-        events: Pieces,
-    ) -> Result<SessionLine, serde_json::Error> {
+    pub(crate) fn new(state: SessionState, events: Pieces) -> Result<SessionLine, String> {
         let expires_at = state.expires_at().map(|time| time.to_string());
         let SessionState { rest: state, extras, on_lost, record, ttl_from: _ } = state;
         let lost_event =
@@ -234,7 +231,7 @@ impl SessionLine {
             id: state.session.as_str().to_owned(),
             kind,
             title: made.title.map(String::from),
-            metadata: raw(&made.metadata)?,
+            metadata: JsonBuf::parse(&*made.metadata)?,
             creator: Creator { tenant_id, id, kind: creator_kind },
             created_at: Micros(made.created_at).to_string(),
             updated_at: Micros(made.updated_at).to_string(),
@@ -247,7 +244,7 @@ impl SessionLine {
             forked_from: extras.forked_from.as_ref().map(Origin::of),
             stream: extras.stream.map(StreamDocument::new),
             producer_epochs: known(extras.epochs),
-            on_lost: on_lost.map(lost_event).transpose()?,
+            on_lost: on_lost.map(lost_event).transpose().map_err(|error| error.to_string())?,
             last_seq,
             complete: state.is_last,
             producers: known(state.producers),
@@ -259,7 +256,7 @@ impl SessionLine {
             record: None,
             possibly_incomplete: false,
         };
-        let own = Digest { to: 0, digest: hex(digest(&serde_json::to_string(&line)?)) };
+        let own = Digest { to: 0, digest: hex(digest(JsonBuf::of(&line).text())) };
         line.digests = [vec![own], events.finish()].concat();
         line.generation = (extras.generation != 0).then(|| format!("{:016x}", extras.generation));
         line.record = record.and_then(|bytes| recorded::exported(&bytes));
@@ -297,7 +294,8 @@ impl SessionLine {
     pub(crate) fn into_state(mut self) -> Result<SessionState, String> {
         let expires_at = self.expires_at.as_deref().map(|at| time("expires_at", at)).transpose()?;
         let members = |LostEvent { run, kind, payload }| {
-            let members = format!("\"type\":{},\"payload\":{payload}", json::quoted(&kind));
+            let (kind, payload) = (json::quoted(&kind), payload.text());
+            let members = format!("\"type\":{kind},\"payload\":{payload}");
             (RunId(run), members.into())
         };
         let (extras, on_lost) = (self.extras(expires_at)?, self.on_lost.take().map(members));
@@ -328,7 +326,7 @@ impl SessionLine {
         let (context, window) = self.state.map(StateDocument::into_parts).unzip();
         let made = ImportedSession {
             title: self.title.map(Into::into),
-            metadata: self.metadata.get().into(),
+            metadata: self.metadata.text().into(),
             creator: Principal { tenant_id, id, kind },
             created_at: time("created_at", &self.created_at)?.0,
             updated_at: time("updated_at", &self.updated_at)?.0,
@@ -380,8 +378,4 @@ fn dedupes(table: Vec<Known>) -> Result<Vec<ImportedDedupe>, String> {
 
 fn time(member: &str, text: &str) -> Result<Micros, String> {
     Micros::from_str(text).map_err(|why| format!("`{member}`: {why}"))
-}
-
-fn raw(json: &str) -> Result<Box<RawValue>, serde_json::Error> {
-    RawValue::from_string(json.to_owned())
 }

@@ -3,6 +3,8 @@
 //!
 //! Types are inferred, so the rule is wider than the fault: a file that calls serde's parser names
 //! no such type at all.
+//!
+//! Nor does it use a `RawValue`, which refuses a member name that stored events may have.
 
 use crate::source::Source;
 use crate::tidy::{Findings, is_test, words};
@@ -15,12 +17,19 @@ const PARSERS: [&str; 5] = ["from_str", "from_slice", "from_reader", "from_value
 /// `Params` is a map of values.
 const TREES: [&str; 3] = ["Value", "Map", "Params"];
 const RULE: &str = "parse into `model::json::Json` or a struct: a `Value` can overflow the stack";
+const RAW_VALUES: [&str; 2] = ["RawValue", "to_raw_value"];
+const RAW_RULE: &str = "use `model::json::Json` or `JsonBuf`: a `RawValue` refuses some objects";
 
 pub(super) fn check(file: &File, source: &Source, findings: &mut Findings) {
     let path = file.path.as_str();
     let is_checked = CHECKED.iter().any(|folder| path.starts_with(folder));
     if !is_checked || path.starts_with(UNCHECKED) || is_test(path) {
         return;
+    }
+
+    let names_raw_value = |line: &String| words(line).any(|word| RAW_VALUES.contains(&word));
+    if let Some(index) = source.code.iter().position(names_raw_value) {
+        findings.add(file, index + 1, RAW_RULE);
     }
 
     let parses = source.code.iter().any(|line| calls_parser(line));

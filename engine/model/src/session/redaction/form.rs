@@ -4,13 +4,11 @@
 //! Some events give a session its structure: those about runs, deleted items and earlier
 //! redactions. They keep their type, and the numbers that readers need. No text of a client stays.
 
-use std::collections::BTreeMap;
-
 use memchr::memmem;
-use serde_json::value::RawValue;
 
 use super::{EVENTS_REDACTED, REDACTED};
 use crate::ids::Seq;
+use crate::json::{Json, JsonObject};
 use crate::run::{RUN_ENDED, RUN_TYPES, RunStatus};
 
 const PLAIN: &str = r#""type":"redacted","payload":{}"#;
@@ -20,15 +18,13 @@ const BEFORE_TIME: &str = r#","inserted_at":"#;
 /// No redacted form is longer.
 const BYTES_MAX: usize = 320;
 
-type Members<'a> = BTreeMap<String, &'a RawValue>;
-
 /// The redacted form of the event with this seq. The form of a form is the same form.
 pub fn redact(seq: Seq, json: &[u8]) -> Vec<u8> {
-    let event: Members<'_> = serde_json::from_slice(json).unwrap_or_default();
+    let event = Json::parse(json).ok().and_then(Json::as_exact_object).unwrap_or_default();
     let kept = structure(&event);
     let mut form = format!("{{\"seq\":{seq},{}", kept.as_deref().unwrap_or(PLAIN));
     if let Some(time) = event.get("inserted_at") {
-        form.extend([BEFORE_TIME, time.get()]);
+        form.extend([BEFORE_TIME, time.text()]);
     }
     form.push('}');
     form.into_bytes()
@@ -43,13 +39,13 @@ pub fn is_redacted(json: &[u8]) -> bool {
 }
 
 /// The members that an event keeps beside seq and time, if it gives its session structure.
-fn structure(event: &Members<'_>) -> Option<String> {
-    let kind: String = serde_json::from_str(event.get("type")?.get()).ok()?;
+fn structure(event: &JsonObject<'_>) -> Option<String> {
+    let kind = event.get("type")?.as_str()?;
     if kind == REDACTED {
         return None;
     }
     let payload = || members(event, "payload");
-    let (payload, metadata) = match kind.as_str() {
+    let (payload, metadata) = match &*kind {
         "item.deleted" => (format!("\"seq\":{}", number(&payload()?, "seq")?), String::new()),
         EVENTS_REDACTED => {
             let payload = payload()?;
@@ -71,19 +67,18 @@ fn structure(event: &Members<'_>) -> Option<String> {
     Some(format!("\"type\":\"{kind}\",\"payload\":{{{payload}}},\"metadata\":{{{metadata}{MARK}"))
 }
 
-fn end_of_run(payload: &Members<'_>) -> String {
-    let given = payload.get("status").map(|status| status.get().trim_matches('"'));
+fn end_of_run(payload: &JsonObject<'_>) -> String {
+    let given = payload.get("status").map(|status| status.text().trim_matches('"'));
     let status = RunStatus::ALL.iter().map(|it| it.name()).find(|name| Some(*name) == given);
     let status = status.map(|status| format!(",\"status\":\"{status}\""));
     let first = number(payload, "first_seq").map(|first| format!(",\"first_seq\":{first}"));
     status.into_iter().chain(first).collect()
 }
 
-fn members<'a>(object: &Members<'a>, name: &str) -> Option<Members<'a>> {
-    let member: &'a RawValue = object.get(name)?;
-    serde_json::from_str(member.get()).ok()
+fn members<'a>(object: &JsonObject<'a>, name: &str) -> Option<JsonObject<'a>> {
+    object.get(name)?.as_exact_object()
 }
 
-fn number(object: &Members<'_>, name: &str) -> Option<u64> {
-    object.get(name)?.get().parse().ok()
+fn number(object: &JsonObject<'_>, name: &str) -> Option<u64> {
+    object.get(name)?.as_u64()
 }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::error::Fatal;
 use model::fence::Creators;
+use model::json::JsonBuf;
 use model::limits::LIST_LIMIT_MAX;
 use serde::Deserialize;
 use serde_json::Number;
-use serde_json::value::RawValue;
 
 use super::Target;
 use crate::base::failure::Failure;
@@ -18,7 +18,7 @@ use crate::client::remote::{Client, Server, escape};
 /// Integers up to this one have a floating-point form of their own.
 const EXACT_MAX: f64 = 9_007_199_254_740_991.0;
 
-pub(super) type Metadata = BTreeMap<String, Box<RawValue>>;
+pub(super) type Metadata = BTreeMap<String, JsonBuf>;
 
 pub(super) struct Search<'a> {
     pub(super) client: &'a Client,
@@ -136,7 +136,7 @@ pub(super) fn has_all(wanted: &[(String, String)], metadata: &Metadata) -> bool 
 /// For each key, whether a session has the wanted value; `None` if it has no value.
 fn values(wanted: &[(String, String)], metadata: &Metadata) -> impl Iterator<Item = Option<bool>> {
     wanted.iter().map(|(key, wanted)| {
-        let json = metadata.get(key).map(|json| json.get()).filter(|json| *json != "null");
+        let json = metadata.get(key).map(JsonBuf::text).filter(|json| *json != "null");
         json.map(|json| is_same(json, wanted))
     })
 }

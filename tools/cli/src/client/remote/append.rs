@@ -1,14 +1,13 @@
 //! `append`: sends an event from the command line, or one for each line of standard input.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use clap::Args;
 use model::error::Code;
+use model::json::{Json, JsonBuf};
 use model::limits::{BATCH_EVENTS_MAX, BODY_BYTES_MAX};
 use serde::Serialize;
-use serde_json::value::RawValue;
 use signal_hook::low_level::{emulate_default_handler, signal_name};
 
 use super::payloads::{Next, Payloads};
@@ -96,7 +95,7 @@ impl Append {
                 Failure::failed(format!("{why}; {}", writer.how_to_continue(may_be_written)))
             });
         };
-        let event = writer.event(payload).map_err(Failure::failed)?;
+        let event = writer.event(payload.as_json()).map_err(Failure::failed)?;
         let sent = writer.add(1, &event).and_then(|()| writer.send());
         sent.map_err(|Stopped { why, may_be_written }| {
             if !may_be_written {
@@ -140,7 +139,7 @@ impl Append {
 /// What the command line gives as payload.
 #[derive(Debug, Clone)]
 enum Input {
-    Payload(Box<RawValue>),
+    Payload(JsonBuf),
     /// Standard input as it comes.
     Stream,
 }
@@ -189,7 +188,7 @@ impl From<Failure> for Stopped {
 struct Event<'a> {
     #[serde(rename = "type")]
     kind: &'a str,
-    payload: &'a RawValue,
+    payload: Json<'a>,
     producer_id: &'a str,
     producer_seq: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -205,7 +204,7 @@ impl Writer<'_> {
         loop {
             match payloads.next(0 < self.batch.count)? {
                 Next::Payload(payload) => {
-                    let event = self.event(&payload.json).map_err(|what| {
+                    let event = self.event(payload.json.as_json()).map_err(|what| {
                         Failure::failed(format!("standard input, line {}: {what}", payload.line))
                     })?;
                     self.add(payload.line, &event)?;
@@ -227,7 +226,7 @@ impl Writer<'_> {
     }
 
     /// The next event, with its payload unchanged.
-    fn event(&self, payload: &RawValue) -> Result<String, String> {
+    fn event(&self, payload: Json<'_>) -> Result<String, String> {
         let event = serde_json::to_string(&Event {
             kind: self.arguments.kind.as_deref().unwrap_or("message"),
             run: self.arguments.run,
@@ -276,7 +275,7 @@ impl Writer<'_> {
         let printed = if count == 1 {
             output::line(&reply)
         } else {
-            receipts(&reply)?.iter().try_for_each(|receipt| output::line(receipt.get()))
+            receipts(&reply)?.iter().try_for_each(|receipt| output::line(receipt.text()))
         };
         printed.map_err(|failure| {
             let why = failure.to_string();
@@ -354,10 +353,12 @@ fn end_by(signal: i32) -> Result<(), Stopped> {
 }
 
 /// The receipts of a batch's events, each as the server wrote it.
-fn receipts(reply: &str) -> Result<Vec<&RawValue>, Failure> {
-    let reply: Result<BTreeMap<&str, Vec<&RawValue>>, _> = serde_json::from_str(reply);
+fn receipts(reply: &str) -> Result<Vec<Json<'_>>, Failure> {
     let unexpected = || Failure::failed("the server's response lists no events");
-    reply.ok().and_then(|mut reply| reply.remove("events")).ok_or_else(unexpected)
+    Json::parse(reply)
+        .ok()
+        .and_then(|reply| reply.member("events").as_array())
+        .ok_or_else(unexpected)
 }
 
 fn random() -> Result<u64, Failure> {

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use model::json::JsonBuf;
 use model::limits::BODY_BYTES_MAX;
-use serde_json::value::RawValue;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
@@ -47,7 +47,7 @@ pub(super) struct Payload {
     /// Its number, from 1.
     pub(super) line: u64,
     /// The unchanged text.
-    pub(super) json: Box<RawValue>,
+    pub(super) json: JsonBuf,
 }
 
 /// A message of the reading threads.

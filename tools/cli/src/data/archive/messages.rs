@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use model::context::{Config, Kind, Message, PartTypes, Policy};
 use model::history::{ContextState, ImportedContext, WindowEntry};
 use model::ids::Seq;
+use model::json::Json;
 use model::limits::{PART_TYPE_BYTES_MAX, WINDOW_ENTRIES_MAX};
 use model::redaction::is_redacted;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use shard::ContextReplay;
 
 /// A budget that no window reaches.
@@ -41,9 +41,9 @@ pub(crate) struct Reconstructed {
 struct MessageEvent<'a> {
     #[serde(rename = "type")]
     kind: &'a str,
-    actor: Option<&'a RawValue>,
-    payload: &'a RawValue,
-    metadata: &'a RawValue,
+    actor: Option<Json<'a>>,
+    payload: Json<'a>,
+    metadata: Json<'a>,
 }
 
 #[derive(Deserialize)]
@@ -61,7 +61,7 @@ struct Payload<'a> {
 #[derive(Deserialize)]
 struct Part<'a> {
     #[serde(borrow, rename = "type")]
-    kind: Option<&'a RawValue>,
+    kind: Option<Json<'a>>,
 }
 
 /// A message, and the information about its context in its payload.
@@ -70,13 +70,13 @@ fn message(json: &str) -> Option<(Message, Payload<'_>)> {
     if event.kind != "message" || event.actor.is_some() {
         return None;
     }
-    let text = event.payload.get();
+    let text = event.payload.text();
     let payload: Payload<'_> = serde_json::from_str(text).ok()?;
     // The shard appends its fields after the client's; they contain no text.
     let (given, _) = text.strip_prefix('{')?.rsplit_once(",\"version\":")?;
     let message = Message {
         payload: given.into(),
-        metadata: event.metadata.get().into(),
+        metadata: event.metadata.text().into(),
         tokens: payload.token_count,
         part_types: part_types(&payload.parts),
         expected_version: None,
@@ -182,8 +182,7 @@ impl Reconstructed {
 fn part_types(parts: &[Part<'_>]) -> PartTypes {
     let (mut others, mut has_text) = (Vec::<Box<str>>::new(), false);
     for part in parts {
-        let kind: Option<String> = part.kind.and_then(|kind| serde_json::from_str(kind.get()).ok());
-        let Some(kind) = kind else { continue };
+        let Some(kind) = part.kind.and_then(Json::as_str) else { continue };
         let kind = &kind[..kind.floor_char_boundary(PART_TYPE_BYTES_MAX)];
         has_text |= kind == "text";
         if kind != "text" && !others.iter().any(|known| **known == *kind) {

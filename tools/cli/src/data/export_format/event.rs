@@ -1,12 +1,10 @@
 //! An event's line in the format of `export`.
 
-use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use model::ids::Micros;
-use model::json;
+use model::json::{self, Json, JsonBuf};
 use serde::de::{Deserialize, Deserializer, Error};
-use serde_json::value::RawValue;
 
 /// The members of an event in their order; most events lack some.
 const MEMBERS: [&str; 12] = [
@@ -33,9 +31,9 @@ const QUOTED_CHARS_MAX: usize = 60;
 /// # Errors
 /// If the text is not an event, or its time cannot be read.
 pub(crate) fn reordered(text: &str) -> Result<(String, Micros), String> {
-    let members: Result<BTreeMap<String, &RawValue>, _> = serde_json::from_str(text);
-    let mut members = members.map_err(|error| format!("it is not an event: {error}"))?;
-    let at = members.get("inserted_at").ok_or("it has no `inserted_at`")?.get();
+    let json = Json::parse(text).map_err(|error| format!("it is not an event: {error}"))?;
+    let mut members = json.as_exact_object().ok_or("it is not an event")?;
+    let at = members.get("inserted_at").ok_or("it has no `inserted_at`")?.text();
     let at = serde_json::from_str::<String>(at).ok().and_then(|at| at.parse().ok()).ok_or_else(
         || {
             let given: String = at.chars().take(QUOTED_CHARS_MAX).collect();
@@ -45,8 +43,8 @@ pub(crate) fn reordered(text: &str) -> Result<(String, Micros), String> {
             )
         },
     )?;
-    let known = MEMBERS.map(|name| members.remove(name).map(|value| (name, value.get())));
-    let others = members.iter().map(|(name, value)| (name.as_str(), value.get()));
+    let known = MEMBERS.map(|name| members.remove(name).map(|value| (name, value.text())));
+    let others = members.iter().map(|(name, value)| (&**name, value.text()));
     let mut event = String::with_capacity(text.len());
     for (name, value) in known.into_iter().flatten().chain(others) {
         event.push(if event.is_empty() { '{' } else { ',' });
@@ -63,12 +61,12 @@ pub(crate) fn reordered(text: &str) -> Result<(String, Micros), String> {
 
 /// Reads a title. Half of a surrogate pair becomes U+FFFD, as in a request.
 pub(super) fn title<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
-    let text = |json: Box<RawValue>| {
-        json::lossy_text(json.get())
+    let text = |json: JsonBuf| {
+        json::lossy_text(json.text())
             .map(Into::into)
             .ok_or_else(|| D::Error::custom("`title` is not a string"))
     };
-    Option::<Box<RawValue>>::deserialize(input)?.map(text).transpose()
+    Option::<JsonBuf>::deserialize(input)?.map(text).transpose()
 }
 
 /// A time with all digits of its fraction, since some programs drop trailing zeros.

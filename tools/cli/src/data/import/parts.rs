@@ -80,8 +80,8 @@ impl Parts {
                 (self.sum, self.has_begun, self.has_ended) = (End::default(), true, false);
                 self.is_rewritten |= !text.starts_with(OWN_BEGIN);
                 let restrictions =
-                    restrictions.as_deref().map_or(Some(Restrictions::default()), |raw| {
-                        Restrictions::from_json(raw.into())
+                    restrictions.as_ref().map_or(Some(Restrictions::default()), |raw| {
+                        Restrictions::from_json(raw.as_json())
                     });
                 self.restrictions = Some(restrictions.ok_or("`restrictions` is malformed")?);
             }

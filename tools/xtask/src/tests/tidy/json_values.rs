@@ -20,3 +20,9 @@ fn a_parsed_struct_holds_no_tree() {
     passes(PATH, "#[derive(Deserialize)]\nstruct A(u64);\nstruct B(Value);\n");
     passes(PATH, "#[derive(Serialize)]\nstruct A {\n    a: Value,\n}\n");
 }
+
+#[test]
+fn no_file_uses_a_raw_value() {
+    fails(PATH, "struct A {\n    a: Box<RawValue>,\n}\n", 2, "refuses some objects");
+    passes(PATH, "const A: &str = \"RawValue\";\n");
+}

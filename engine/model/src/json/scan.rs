@@ -1,12 +1,16 @@
-//! Reads a JSON text once from its beginning to its end: checks that it is valid, and finds the
-//! parts of objects and lists where they lie. What it accepts is what `serde_json` accepts, up to a
-//! depth.
+//! The reader of JSON. It checks a text in one pass, and finds the parts of objects and lists where
+//! they lie. It accepts what `serde_json` accepts, with unpaired surrogates.
 //!
-//! No memory is allocated, and most bytes of a text are in strings, which are looked at many bytes
-//! at once. So an append costs little beside the kernel's work for it.
+//! Nothing here recurses, and only a text of more than 64 levels needs memory. Most bytes of a text
+//! are in strings, which are looked at many bytes at once. So an append costs little beside the
+//! kernel's work for it.
+
+/// The `depth_max` for stored texts, which may have any depth.
+pub const ANY_DEPTH: usize = usize::MAX;
 
 /// Reads a whole text, with at most `depth_max` levels of objects and lists. `None` if the text is
 /// not valid, or is not what `read` wants.
+#[inline]
 pub fn scan<'a>(
     text: &'a str,
     depth_max: usize,
@@ -29,10 +33,7 @@ pub struct Scanner<'a> {
 impl<'a> Scanner<'a> {
     /// Reads an object and visits its fields: the name as a JSON string, and the text of the value.
     #[inline]
-    pub(crate) fn object(
-        &mut self,
-        mut visit: impl FnMut(&'a str, &'a str) -> Option<()>,
-    ) -> Option<()> {
+    pub fn object(&mut self, mut visit: impl FnMut(&'a str, &'a str) -> Option<()>) -> Option<()> {
         let (text, depth_left) = (self.text, self.depth_left.checked_sub(1)?);
         self.rest = after_parts(after_byte(self.rest, b'{')?, b'}', |name| {
             let colon = after_string(after_byte(name, b'"')?)?;
@@ -44,7 +45,8 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads an object. `read` gets each name as a JSON string, and reads its value.
-    pub(crate) fn fields(
+    #[inline]
+    pub fn fields(
         &mut self,
         mut read: impl FnMut(&'a str, &mut Scanner<'a>) -> Option<()>,
     ) -> Option<()> {
@@ -58,6 +60,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads a list. `read` reads each element.
+    #[inline]
     pub fn list(&mut self, mut read: impl FnMut(&mut Scanner<'a>) -> Option<()>) -> Option<()> {
         let (text, depth_left) = (self.text, self.depth_left.checked_sub(1)?);
         self.rest = after_parts(after_byte(self.rest, b'[')?, b']', |rest| {
@@ -68,15 +71,55 @@ impl<'a> Scanner<'a> {
     }
 
     /// The text that `read` passes.
+    #[inline]
     pub fn passed(&mut self, read: impl FnOnce(&mut Scanner<'a>) -> Option<()>) -> Option<&'a str> {
         let start = self.rest;
         read(self)?;
         between(self.text, start, self.rest)
     }
 
+    #[inline]
     pub fn value(&mut self) -> Option<()> {
         self.rest = after_value(self.rest, self.depth_left)?;
         Some(())
+    }
+
+    /// The first byte of the next value.
+    #[inline]
+    pub(crate) fn peek(&self) -> Option<u8> {
+        self.rest.first().copied()
+    }
+}
+
+/// The members of a valid object, one at a time: the name as a JSON string, and the value's text.
+#[derive(Debug)]
+pub struct Members<'a> {
+    pub(super) text: &'a str,
+    /// The position after the opening brace, or after the last value that was read.
+    pub(super) at: usize,
+}
+
+impl<'a> Members<'a> {
+    /// `None` if the text is of another type.
+    pub(super) fn of(text: &'a str) -> Option<Members<'a>> {
+        let inside = after_byte(after_space(text.as_bytes()), b'{')?;
+        Some(Members { text, at: text.len() - inside.len() })
+    }
+}
+
+impl<'a> Iterator for Members<'a> {
+    type Item = (&'a str, &'a str);
+
+    fn next(&mut self) -> Option<(&'a str, &'a str)> {
+        let name = match after_space(&self.text.as_bytes()[self.at..]) {
+            [b',', next @ ..] => after_space(next),
+            first => first,
+        };
+        let colon = after_string(after_byte(name, b'"')?)?;
+        let value = after_colon(colon)?;
+        let rest = after_value(value, ANY_DEPTH)?;
+        self.at = self.text.len() - rest.len();
+        Some((between(self.text, name, colon)?, between(self.text, value, rest)?))
     }
 }
 
@@ -93,27 +136,103 @@ fn between<'a>(text: &'a str, start: &[u8], end: &[u8]) -> Option<&'a str> {
 fn after_value(rest: &[u8], depth_left: usize) -> Option<&[u8]> {
     match rest {
         [b'"', rest @ ..] => after_string(rest),
-        _ => after_other_value(rest, depth_left),
+        [b'{' | b'[', ..] => after_container(rest, depth_left),
+        _ => after_word(rest),
     }
 }
 
-fn after_other_value(rest: &[u8], depth_left: usize) -> Option<&[u8]> {
+/// An object or a list, with all that it contains.
+fn after_container(mut rest: &[u8], depth_left: usize) -> Option<&[u8]> {
+    let mut open = OpenContainers::default();
+    'values: loop {
+        rest = match rest {
+            [b'"', rest @ ..] => after_string(rest)?,
+            [b'{' | b'[', ..] if open.depth == depth_left => return None,
+            [first @ (b'{' | b'['), inside @ ..] => {
+                let (is_object, inside) = (*first == b'{', after_space(inside));
+                let Some(after_empty) = after_byte(inside, closing_bracket(is_object)) else {
+                    open.push(is_object);
+                    rest = if is_object { after_name(inside)? } else { inside };
+                    continue;
+                };
+                after_empty
+            }
+            _ => after_word(rest)?,
+        };
+
+        while let Some(is_object) = open.innermost() {
+            rest = after_space(rest);
+            if let Some(next) = after_byte(rest, b',').map(after_space) {
+                rest = if is_object { after_name(next)? } else { next };
+                continue 'values;
+            }
+            rest = after_byte(rest, closing_bracket(is_object))?;
+            open.pop();
+        }
+        return Some(rest);
+    }
+}
+
+#[inline(always)]
+fn closing_bracket(is_object: bool) -> u8 {
+    if is_object { b'}' } else { b']' }
+}
+
+/// A stack with one bit for each level, which is set for an object.
+#[derive(Default)]
+struct OpenContainers {
+    depth: usize,
+    /// The innermost level is the lowest bit.
+    inner: u64,
+    /// A word for every 64 levels around those.
+    outer: Vec<u64>,
+}
+
+impl OpenContainers {
+    #[inline(always)]
+    fn push(&mut self, is_object: bool) {
+        if self.is_between_words() {
+            self.outer.push(self.inner);
+        }
+        self.inner = self.inner << 1 | u64::from(is_object);
+        self.depth = self.depth.wrapping_add(1);
+    }
+
+    #[inline(always)]
+    fn pop(&mut self) {
+        self.depth = self.depth.wrapping_sub(1);
+        self.inner >>= 1;
+        if self.is_between_words() {
+            self.inner = self.outer.pop().expect("`push` has saved it at this depth");
+        }
+    }
+
+    #[inline(always)]
+    fn is_between_words(&self) -> bool {
+        self.depth != 0 && self.depth.is_multiple_of(u64::BITS as usize)
+    }
+
+    /// Whether the innermost level is an object.
+    #[inline(always)]
+    fn innermost(&self) -> Option<bool> {
+        (self.depth != 0).then_some(self.inner & 1 == 1)
+    }
+}
+
+/// A number, `true`, `false` or `null`.
+fn after_word(rest: &[u8]) -> Option<&[u8]> {
     match rest {
-        [b'{', rest @ ..] => {
-            let depth_left = depth_left.checked_sub(1)?;
-            after_parts(rest, b'}', |name| {
-                after_value(after_colon(after_string(after_byte(name, b'"')?)?)?, depth_left)
-            })
-        }
-        [b'[', rest @ ..] => {
-            let depth_left = depth_left.checked_sub(1)?;
-            after_parts(rest, b']', |element| after_value(element, depth_left))
-        }
         [b't', rest @ ..] => rest.strip_prefix(b"rue"),
         [b'f', rest @ ..] => rest.strip_prefix(b"alse"),
         [b'n', rest @ ..] => rest.strip_prefix(b"ull"),
         [b'-', rest @ ..] | rest => after_number(rest),
     }
+}
+
+/// A member's name with its colon.
+#[inline(always)]
+fn after_name(rest: &[u8]) -> Option<&[u8]> {
+    after_colon(after_string(after_byte(rest, b'"')?)?)
 }
 
 /// The fields of an object or the elements of a list, up to its end.
@@ -247,6 +366,7 @@ fn plain_bytes(text: &[u8]) -> usize {
 }
 
 /// The highest bit of each special byte among eight. Bits above the lowest one may be wrong.
+#[inline]
 fn specials(bytes: u64) -> u64 {
     const ONES: u64 = u64::MAX / 255;
     const HIGHEST: u64 = ONES << 7;

@@ -1,15 +1,15 @@
-//! The scanner against `serde_json`: the same texts are valid, and the parts are the same.
+//! The scanner against `serde_json`: the same texts are valid.
 
-use model::limits::JSON_DEPTH_MAX;
 use proptest::prelude::*;
 use serde::de::IgnoredAny;
 
-use crate::json::scan::{Scanner, scan};
-use crate::json::{JsonFields, all, elements, payload_of};
+use crate::json::elements;
+use crate::json::scan::{ANY_DEPTH, Scanner, scan};
+use crate::limits::JSON_DEPTH_MAX;
 
 /// Whether the text is valid. Checks that `serde_json` says the same.
 fn check(text: &str) -> bool {
-    let is_valid = scan(text, JSON_DEPTH_MAX, Scanner::value).is_some();
+    let is_valid = scan(text, ANY_DEPTH, Scanner::value).is_some();
     assert_eq!(is_valid, serde_json::from_str::<IgnoredAny>(text).is_ok(), "{text:?}");
     is_valid
 }
@@ -102,22 +102,11 @@ fn the_depth_is_bounded() {
 }
 
 #[test]
-fn parts_are_found_where_they_lie() {
-    let text = r#" { "type" : "a" , "x": [1, 2] ,"\u0074ype":{ "b" : 1 } } "#;
-    assert_eq!(JsonFields::read(text).unwrap().kind, Some(r#"{ "b" : 1 }"#));
-    let fields: Vec<(String, &str)> =
-        all(text).unwrap().into_iter().map(|(name, value)| (name.into_owned(), value)).collect();
-    let expected = [("type", "\"a\""), ("x", "[1, 2]"), ("type", r#"{ "b" : 1 }"#)];
-    assert_eq!(fields, expected.map(|(name, value)| (name.to_owned(), value)));
+fn a_list_has_a_bound() {
     assert_eq!(elements(r#"[ 1 ,"a" ,[ ] ]"#, 3), Some(vec!["1", "\"a\"", "[ ]"]));
     assert_eq!(elements("[1,2,3,4]", 3), None);
     assert_eq!(elements("[]", 3), Some(Vec::new()));
     assert_eq!(elements("{}", 3), None);
-    assert_eq!(JsonFields::read("[]"), None);
-    // A payload may have half of a surrogate pair in a name.
-    let half = r#"{"\ud800":1,"id":2}"#;
-    assert_eq!(JsonFields::read(half).unwrap().id, Some("2"));
-    assert_eq!(all(half).unwrap()[0].0, "\u{fffd}");
 }
 
 proptest! {
@@ -129,17 +118,22 @@ proptest! {
     }
 }
 
-#[test]
-fn the_payload_of_an_event_is_that_of_a_whole_parse() {
-    for event in [
-        r#"{"seq":1,"type":"t","payload":{"a":"payload"},"actor":"x","refs":{}}"#,
-        r#"{"seq":1,"payload":{"a":1},"actor":"x","payload":{"a":2}}"#,
-        r#"{"seq":1,"payload":{"a":1},"p\u0061yload":{"a":2}}"#,
-        r#"{"p\u0061yload":{"a":1},"metadata":{"payload":2}}"#,
-        r#"{"seq":1,"payload" : [1] ,"metadata":{"upload":2}}"#,
-        r#"{"seq":1}"#,
-    ] {
-        let whole = JsonFields::read(event).unwrap().payload;
-        assert_eq!(payload_of(event.as_bytes()), whole, "{event}");
+proptest! {
+    #[test]
+    fn each_level_of_a_deep_text_needs_its_own_bracket(
+        levels in prop::collection::vec(any::<bool>(), 1..300),
+        wrong: prop::sample::Index,
+    ) {
+        let open: String = levels.iter().map(|it| if *it { r#"{"a":"# } else { "[0," }).collect();
+        let close = |levels: &[bool]| -> String {
+            levels.iter().rev().map(|it| if *it { r#","b":[1]}"# } else { ",{}]" }).collect()
+        };
+        let text = format!("{open}1{}", close(&levels));
+        prop_assert!(check(&text));
+
+        let mut mixed = levels.clone();
+        mixed[wrong.index(levels.len())] ^= true;
+        let text = format!("{open}1{}", close(&mixed));
+        prop_assert!(!check(&text));
     }
 }
