@@ -94,6 +94,10 @@ fn can_be_asked_for(id: &str) -> Result<(), Problem> {
     if is_private(id) {
         return refused("the server uses this one itself");
     }
+    // A usual id fits even if each byte is escaped.
+    if 3 * id.len() <= SESSION_ID_URL_BYTES_MAX {
+        return Ok(());
+    }
     let is_plain =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
     let bytes: usize = id.bytes().map(|byte| if is_plain(byte) { 1 } else { 3 }).sum();

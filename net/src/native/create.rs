@@ -17,8 +17,8 @@ use sessions::meters::Operation;
 use sessions::session::ID_BYTES;
 use sessions::{Client, Identity, audit, creation, render, session, system};
 
-use crate::native::Read;
 use crate::native::fork::{self, Beginning};
+use crate::native::{Read, names, routes};
 
 /// A request for a session.
 struct Creation {
@@ -59,7 +59,7 @@ fn audit_entry(input: &Read) -> Entry {
 
 async fn try_create(client: &Client<'_>, read: &Read) -> Handled {
     let input = read.as_ref().map_err(Problem::clone)?;
-    let members = input.members()?;
+    let members = names::members(routes::Operation::CreateSession, input)?;
     let creation = Creation::read(client, members).map_err(|problem| input.explain(problem))?;
     // The session does not record the service that has created it for its owner.
     let change = given(members.owner).map(|_| {

@@ -6,14 +6,14 @@ use http::headers::Summary;
 use http::{Connection, Problem, Request, sse};
 use hyper::Method;
 use hyper::header::UPGRADE;
-use model::error::Code;
 use sessions::Input;
+use sessions::json::{Fields, JsonFields};
 use sessions::openapi::Details;
 use sessions::openapi::names::{Names, RouteNames, check_headers};
 
 use crate::native::openapi::{schemas, socket_parameters};
+use crate::native::pipe;
 use crate::native::routes::{self, Operation, ROUTES};
-use crate::native::{Read, pipe};
 
 /// What the routes declare.
 pub(super) static DECLARED: LazyLock<Declared> = LazyLock::new(|| {
@@ -67,14 +67,23 @@ pub(super) fn check(
     names.query.check_query(request.uri().query().unwrap_or_default())
 }
 
-/// Reads and checks a body.
-pub(super) async fn input(connection: &Connection, operation: Operation, request: Request) -> Read {
-    let input = Input::read(connection, request).await?;
-    if operation == Operation::ChangeSessionByForm && !input.says_patch() {
-        return Err(Code::NotFound.into());
-    }
-    DECLARED.routes[operation as usize].body.check_body(input.body())?;
-    Ok(input)
+/// The names that a route's body may have.
+pub(super) fn of_body(operation: Operation) -> &'static Names {
+    &DECLARED.routes[operation as usize].body
+}
+
+/// Parses and checks the members of a request.
+pub(super) fn members(operation: Operation, input: &Input) -> Result<JsonFields<'_>, Problem> {
+    let members = input.members()?;
+    of_body(operation).check_parsed(&members, input.body())?;
+    Ok(members)
+}
+
+/// Parses and checks a body.
+pub(super) fn fields(operation: Operation, input: &Input) -> Result<Fields<'_>, Problem> {
+    let fields = Fields::parse(input.body())?;
+    of_body(operation).check_each(&fields)?;
+    Ok(fields)
 }
 
 /// Whether a request has a body that its handler would not read.
@@ -92,5 +101,5 @@ pub(super) async fn check_unread_body(
 ) -> Result<(), Problem> {
     let mut taken = Request::new(std::mem::take(request.body_mut()));
     taken.headers_mut().clone_from(request.headers());
-    input(connection, operation, taken).await.map(drop)
+    of_body(operation).check_body(Input::read(connection, taken).await?.body())
 }

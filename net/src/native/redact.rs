@@ -13,7 +13,7 @@ use sessions::auth::callers::Pool;
 use sessions::deletion::redaction::{self, Forks, Report};
 use sessions::json::Fields;
 use sessions::render::Erasure;
-use sessions::{Client, input, render, session};
+use sessions::{Client, Input, input, render, session};
 
 use crate::native::names;
 use crate::native::routes::Operation;
@@ -28,8 +28,8 @@ pub(super) async fn redact(
     let params = input::query(&request)?;
     let created_at = session::created_at(&params)?;
     let forks = Forks::read(&params)?;
-    let input = names::input(client.connection, Operation::RedactEvents, request).await?;
-    let fields = Fields::parse(input.body())?;
+    let input = Input::read(client.connection, request).await?;
+    let fields = names::fields(Operation::RedactEvents, &input)?;
     let from = seq(&fields, "from", Seq(1))?;
     let range = (from, seq(&fields, "to", from)?);
     // This also checks that the caller reaches the session, before any of its forks changes.

@@ -16,11 +16,9 @@ use sessions::{Client, Input, Route};
 
 use crate::native::openapi::{
     after, deletion_parameters, event_stream_parameters, join, join_ignore, last, last_event_id,
-    life, list_parameters, run, socket_parameters, types, view,
+    life, list_parameters, run, socket_parameters, types,
 };
-use crate::native::{
-    changes_stream, create, delete, events, names, pipe, runs, session, tail, token,
-};
+use crate::native::{changes_stream, create, delete, events, pipe, runs, session, tail, token};
 use crate::operator::Operator;
 
 // Operation, method, path, access, action in the audit trail, summary. The most frequent first.
@@ -130,18 +128,20 @@ async fn page(client: &Client<'_>, route: &Route<Operation>, request: &Request) 
 
 /// Makes or changes a session.
 async fn change(client: &Client<'_>, route: &Route<Operation>, request: Request) -> Handled {
-    let input = names::input(client.connection, route.operation, request).await;
-    if route.operation == Operation::CreateSession {
+    let (operation, input) = (route.operation, Input::read(client.connection, request).await);
+    if operation == Operation::CreateSession {
         return create::session(client, input).await;
     }
     let session = route.session()?;
-    match route.operation {
+    match operation {
         Operation::HideSession | Operation::ShowSession => {
-            let hidden = route.operation == Operation::HideSession;
-            session::update(client, SetHidden { session, hidden, at: 0 }, input).await
+            let hidden = operation == Operation::HideSession;
+            session::update(client, operation, SetHidden { session, hidden, at: 0 }, input).await
         }
-        Operation::CloseSession => session::update(client, Close { session, at: 0 }, input).await,
-        _ => session::patch(client, session, input).await,
+        Operation::CloseSession => {
+            session::update(client, operation, Close { session, at: 0 }, input).await
+        }
+        _ => session::patch(client, operation, session, input).await,
     }
 }
 
@@ -194,8 +194,8 @@ pub(super) fn details(operation: Operation) -> Details {
                     "Bytes of events at most, unless the page has only one",
                     &from_to(1, u32::MAX.into()),
                 ),
-                view(),
             ])
+            .undescribed_parameters(&["view"])
             .errors(&[
                 Code::InvalidCursor,
                 Code::InvalidLimit,

@@ -23,7 +23,7 @@ use model::run::{
 };
 use runtime::rt;
 use sessions::json::{Fields, integer, is_object, object, string};
-use sessions::{Client, Route, render, system};
+use sessions::{Client, Input, Route, render, system};
 
 use crate::native::names;
 use crate::native::routes::Operation;
@@ -74,8 +74,8 @@ pub(super) async fn change(
 ) -> Handled {
     let (session, operation) = (route.session()?, route.operation);
     let named = route.parameter().map(run).transpose()?.flatten();
-    let input = names::input(client.connection, operation, request).await?;
-    let fields = Fields::parse(input.body())?;
+    let input = Input::read(client.connection, request).await?;
+    let fields = names::fields(operation, &input)?;
     let identity = &client.caller.identity;
     let own = fields.get("metadata").unwrap_or("{}");
     if !is_object(own) {

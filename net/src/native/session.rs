@@ -15,16 +15,24 @@ use sessions::meters::Operation;
 use sessions::system::now;
 use sessions::{Client, audit, render, session};
 
-use crate::native::{Read, last_events};
+use crate::native::{Read, last_events, names, routes};
 
 pub(super) async fn get(client: &Client<'_>, session: SessionId) -> Handled {
     row(client, call::session(session)).await
 }
 
-pub(super) async fn patch(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
+pub(super) async fn patch(
+    client: &Client<'_>,
+    operation: routes::Operation,
+    session: SessionId,
+    input: Read,
+) -> Handled {
     let outcome = async {
         let input = input?;
-        let members = input.members()?;
+        if operation == routes::Operation::ChangeSessionByForm && !input.says_patch() {
+            return Err(Code::NotFound.into());
+        }
+        let members = names::members(operation, &input)?;
         let expiry = session::expiry(&members, now());
         let expiry = expiry.map_err(|problem| input.explain(problem))?;
         let keys = session::removed_keys(&members).map_err(|problem| input.explain(problem))?;
@@ -59,11 +67,12 @@ fn expiry_entry(session: &SessionId, expiry: Expiry) -> Entry {
 /// Sends a change that takes no parameters.
 pub(super) async fn update(
     client: &Client<'_>,
+    operation: routes::Operation,
     change: impl IntoCall<Reply = Box<SessionRow>>,
     input: Read,
 ) -> Handled {
-    let outcome = match input {
-        Ok(_) => row(client, change).await,
+    let outcome = match input.and_then(|input| names::of_body(operation).check_body(input.body())) {
+        Ok(()) => row(client, change).await,
         Err(problem) => Err(problem),
     };
     client.meters().ingested(Operation::UpdateSession, &outcome);

@@ -11,12 +11,12 @@ use http::{Excerpt, Problem, Request};
 use hyper::header::{IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use model::error::Code;
 use model::json::lossy_text;
+use model::json::scan::scan;
 use model::limits::JSON_DEPTH_MAX;
 use serde_json::Value;
 
 use super::{Details, Named};
-use crate::json::scan::scan;
-use crate::json::{FieldSet, JsonFields, error, is_object};
+use crate::json::{FieldSet, Fields, JsonFields, error, is_object};
 
 /// Credentials, which the gate reads before a route does.
 const CREDENTIALS: [&str; 2] = ["access_token", "api_key"];
@@ -65,6 +65,9 @@ impl RouteNames {
             let has_keys = parameter["schema"]["type"] == "object";
             let name = parameter["name"].as_str().expect("a parameter has a name");
             query.insert(name, if has_keys { Content::Keys } else { Content::Any });
+        }
+        for name in details.undescribed_parameters {
+            query.insert(name, Content::Any);
         }
         for name in details.unread_parameters.iter().chain(&CREDENTIALS) {
             query.insert(name, Content::Unread);
@@ -134,16 +137,40 @@ impl Names {
         self.check_object(text).unwrap_or_else(|| Err(error::explain(json)))
     }
 
+    /// [`Names::check_body`] without a second pass over a body that is parsed already.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn check_parsed(&self, fields: &JsonFields<'_>, body: &[u8]) -> Result<(), Problem> {
+        // The fields keep only one of the names that they do not know, and some routes take those.
+        if !self.covers(fields) {
+            return self.check_body(body);
+        }
+        let objects = self.entries.iter().filter(|it| matches!(it.content, Content::Object(_)));
+        let mut present = objects.filter_map(|it| Some((&it.name, fields.get(&it.name)?)));
+        present.try_for_each(|(name, value)| self.check_member(name, value))
+    }
+
+    /// The same for the fields of any object.
+    ///
+    /// # Errors
+    /// `InvalidParameter` for an unknown name.
+    pub fn check_each(&self, fields: &Fields<'_>) -> Result<(), Problem> {
+        fields.each().try_for_each(|(name, value)| self.check_member(name, value))
+    }
+
     /// Checks an object that is parsed already, but not the objects in it.
     ///
     /// # Errors
     /// `InvalidParameter` for an unknown name.
     #[inline]
     pub fn check_fields(&self, fields: &JsonFields<'_>) -> Result<(), Problem> {
-        if fields.unknown.is_none() && self.fields.contains(fields.present) {
-            return Ok(());
-        }
-        Err(self.unknown_field(fields))
+        if self.covers(fields) { Ok(()) } else { Err(self.unknown_field(fields)) }
+    }
+
+    #[inline]
+    fn covers(&self, fields: &JsonFields<'_>) -> bool {
+        fields.unknown.is_none() && self.fields.contains(fields.present)
     }
 
     fn insert(&mut self, name: &str, content: Content) {
