@@ -71,7 +71,7 @@ pub(crate) fn event_stream_parameters() -> Vec<Value> {
     [types(), join(), view(), join_ignore(), last_event_id(), cursors].map(for_events_alone).into()
 }
 
-pub(crate) fn view() -> Value {
+fn view() -> Value {
     let description = "`payload` puts each event's payload in place of the event";
     parameter("view", description, &one_of(&["payload"]))
 }

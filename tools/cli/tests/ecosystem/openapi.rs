@@ -19,10 +19,13 @@ fn every_described_request_gets_a_described_response() {
     // Tokens are issued only if there is a secret to sign them with.
     let server =
         Server::start_with(&[("SECRET_KEY_BASE", "a secret of more than thirty-two bytes")]);
-    // Existing sessions that the fuzzer may hit, since it generates short ids.
+    // Existing sessions that the fuzzer may hit, since it generates short ids. An empty page would
+    // fit any description of events.
     for id in ["0", "1", "a"] {
         let body = format!("{{\"id\":\"{id}\"}}");
         server.api().call(&Request::post("/v1/sessions").json_text(body)).expect(201);
+        let append = Request::post(&format!("/v1/sessions/{id}/append"));
+        server.api().call(&append.json_text(r#"{"type":"note","payload":{}}"#)).expect(201);
     }
     let place = python_package("schemathesis", "4.32.5");
     let requests = std::env::var("OPENAPI_REQUESTS").unwrap_or_else(|_| REQUESTS.to_owned());

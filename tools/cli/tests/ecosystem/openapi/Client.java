@@ -37,7 +37,7 @@ class Client {
     equal(runs.readRun(id), null);
 
     var read =
-        events.readEvents(id, one.getSeq() - 1, null, null, 1L, null, null, null, null, null, null)
+        events.readEvents(id, one.getSeq() - 1, null, null, 1L, null, null, null, null, null)
             .getEvents().get(0);
     equal(List.of(read.getPayload(), read.getRefs()), List.of(free, free));
     equal(read.getMetadata().get("deep"), free.get("deep"));
