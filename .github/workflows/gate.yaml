@@ -29,7 +29,7 @@ jobs:
     env:
       RUSTUP_TOOLCHAIN: "1.100"
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Install Rust
@@ -45,7 +45,7 @@ jobs:
       image: rust:1.100-trixie
       options: --privileged --init --ulimit memlock=-1 --volume /dev:/dev
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The upgrade drills build the last release from its commit.
           fetch-depth: 0
@@ -57,10 +57,10 @@ jobs:
           apt-get update
           apt-get install --yes --no-install-recommends default-jdk-headless e2fsprogs iproute2 \
             python3-pip systemd
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: cargo xtask full --install $SEED_FLAG
@@ -77,7 +77,7 @@ jobs:
     env:
       RUSTUP_TOOLCHAIN: "1.100"
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Install Rust
@@ -91,7 +91,7 @@ jobs:
     env:
       RUSTUP_TOOLCHAIN: "1.100"
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Install Rust and cargo-deny

@@ -1,6 +1,6 @@
 # Built from the top of the tree: docker build -f tools/package/Dockerfile -t starcite .
 # `cargo xtask release` replaces this stage with a directory that has the same two files.
-FROM rust:1.100-bookworm AS build
+FROM rust:1.100-trixie AS build
 # `--build-arg PROFILE=quick` builds a slower server in less time.
 ARG PROFILE=release
 WORKDIR /source
@@ -10,7 +10,7 @@ RUN cargo build --profile "$PROFILE" --locked --package starcite-cli \
     && mv "target/$folder/starcite" /starcite \
     && strip --strip-debug /starcite
 
-FROM debian:bookworm-slim
+FROM debian:trixie-slim
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates \
     && rm -rf /var/lib/apt/lists/*
 # Existing volumes and the Helm chart depend on the number 999.

@@ -33,7 +33,7 @@ services:
     environment: { <<: *settings, NODE_NAME: c }
     volumes: [{ type: volume, source: c, target: /data }]
   balancer:
-    image: haproxy:3.0-alpine
+    image: haproxy:3.5-alpine
     volumes:
       - type: bind
         source: ./haproxy.cfg

@@ -43,7 +43,7 @@ services:
     environment: { <<: *settings, NODE_NAME: c }
     ports: ["127.0.0.1:4003:4000"]
   postgres:
-    image: postgres:17
+    image: postgres:19
     environment: { POSTGRES_USER: starcite, POSTGRES_PASSWORD: integration, POSTGRES_DB: starcite }
     healthcheck:
       test: ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "starcite"]
@@ -54,7 +54,7 @@ services:
     command: ["server", "-dir=/data", "-s3", "-master.telemetry=false"]
     environment: { AWS_ACCESS_KEY_ID: integration, AWS_SECRET_ACCESS_KEY: integration }
   bucket:
-    image: curlimages/curl:8.11.1
+    image: curlimages/curl:8.23.0
     command: >-
       --fail --silent --show-error --retry 60 --retry-delay 1 --retry-all-errors
       --aws-sigv4 aws:amz:us-east-1:s3 --user integration:integration
