@@ -1,5 +1,5 @@
 // Connects libraries that otherwise store their streams in Redis.
-import { WebStandardStreamableHTTPServerTransport } from "@modelcontextprotocol/sdk/server/webStandardStreamableHttp.js"
+import { WebStandardStreamableHTTPServerTransport } from "@modelcontextprotocol/server"
 import { createResumableStreamContext as createAssistantContext } from "assistant-stream/resumable"
 import { Starcite } from "starcite"
 import { createResumableStreamStore } from "starcite/assistant-ui"

@@ -14,7 +14,7 @@ use crate::harness::server::Server;
 #[test]
 #[ignore = "needs Python"]
 fn a_python_agent_keeps_its_conversation_here() {
-    let packages = python_package("openai-agents", "0.30.0");
+    let packages = python_package("openai-agents", "0.32.0");
     let server = Server::start_with(&[]);
     let output = Command::new("python3")
         .args(["-c", include_str!("openai/agents.py")])

@@ -68,15 +68,15 @@ fn provider_packages() -> PathBuf {
     node_packages(&[
         "openai@7.83.0",
         "@anthropic-ai/sdk@1.25.0",
-        "ai@7.1.27",
-        "@ai-sdk/openai@4.0.145",
+        "ai@7.1.30",
+        "@ai-sdk/openai@4.0.149",
         "@ai-sdk/react@4.0.219",
         "react@19.3.1",
         "react-dom@19.3.1",
         "zod@4.7.4",
         "esbuild@0.28.2",
-        "assistant-stream@0.3.65",
-        "@modelcontextprotocol/sdk@1.32.3",
+        "assistant-stream@0.3.69",
+        "@modelcontextprotocol/server@2.6.0",
     ])
 }
 
@@ -139,7 +139,7 @@ impl Reader {
     fn command(&self, file: &str) -> Command {
         let mut command = Command::new(if file.ends_with(".py") { "python3" } else { "node" });
         if file.ends_with(".py") {
-            let python = [("openai", "3.80.0"), ("anthropic", "2.25.0"), ("httpx", "0.28.1")];
+            let python = [("openai", "3.80.0"), ("anthropic", "2.25.0"), ("httpx", "0.29.0")];
             let mut paths = vec![source("../clients/python")];
             paths.extend(python.map(|(name, version)| python_package(name, version)));
             command.env("PYTHONPATH", std::env::join_paths(paths).expect("paths"));

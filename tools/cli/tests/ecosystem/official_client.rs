@@ -21,7 +21,7 @@ const FOLLOW: &str = include_str!("official_client.js");
 const IN_NODE: &str = "
 const { Socket } = require('phoenix');
 const [url, count, ...sessions] = process.argv.slice(1);
-const seen = follow(Socket, { transport: require('ws') }, url, sessions);
+const seen = follow(Socket, { transport: WebSocket }, url, sessions);
 const end = () => process.stdout.write(JSON.stringify(seen), () => process.exit());
 const isWhole = () =>
   seen.created.length && sessions.every((id) => Number(count) <= seen.events[id].length);
@@ -72,7 +72,7 @@ fn page(modules: &Path, url: &str, sessions: &[String]) -> Browser {
 #[ignore = "needs Chromium and Node.js"]
 fn the_official_client_sees_each_event_once_whatever_happens_to_its_node() {
     const EVENTS: u64 = 40;
-    let modules = node_packages(&["phoenix@1.8.17", "ws@8.23.4"]);
+    let modules = node_packages(&["phoenix@1.8.20"]);
     let mut cluster = Cluster::start();
     let sessions = cluster.sessions(8);
     let url = socket(&cluster.nodes[0]);

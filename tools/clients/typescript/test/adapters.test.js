@@ -1,10 +1,8 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
-import { Client } from "@modelcontextprotocol/sdk/client/index.js"
-import { StreamableHTTPClientTransport } from "@modelcontextprotocol/sdk/client/streamableHttp.js"
-import { McpServer } from "@modelcontextprotocol/sdk/server/mcp.js"
-import { WebStandardStreamableHTTPServerTransport } from "@modelcontextprotocol/sdk/server/webStandardStreamableHttp.js"
+import { Client, StreamableHTTPClientTransport } from "@modelcontextprotocol/client"
+import { McpServer, WebStandardStreamableHTTPServerTransport } from "@modelcontextprotocol/server"
 import { createResumableStreamContext as createAssistantContext } from "assistant-stream/resumable"
 import { createResumableStreamStore } from "../src/stores/assistant-ui.js"
 import { createEventStore } from "../src/stores/mcp.js"
@@ -123,9 +121,9 @@ test("the Model Context Protocol", async () => {
       })
       transports.set(sessionId, transport)
       const tools = new McpServer({ name: "test", version: "1" }, { capabilities: { logging: {} } })
-      tools.registerTool("count", {}, async ({ sendNotification }) => {
+      tools.registerTool("count", {}, async ({ mcpReq }) => {
         for (const n of numbers(5)) {
-          await sendNotification({
+          await mcpReq.notify({
             method: "notifications/message",
             params: { level: "info", data: n },
           })

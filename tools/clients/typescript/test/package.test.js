@@ -95,7 +95,7 @@ export async function use(starcite: Starcite): Promise<number> {
 const adapters = `
 import type { SessionStore } from "@anthropic-ai/claude-agent-sdk"
 import type { BaseCheckpointSaver } from "@langchain/langgraph"
-import type { EventStore } from "@modelcontextprotocol/sdk/server/streamableHttp.js"
+import type { EventStore } from "@modelcontextprotocol/server"
 import type { ResumableStreamStore } from "assistant-stream/resumable"
 import type { ResumableStreamContext } from "resumable-stream"
 import { Starcite } from "starcite"

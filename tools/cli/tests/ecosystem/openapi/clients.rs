@@ -55,7 +55,7 @@ fn in_typescript() {
 
 /// The generator for Java, Go and others. It contains the libraries that its clients for Java need.
 fn openapi_generator() -> PathBuf {
-    python_package("openapi-generator-cli", "7.26.0").join("openapi_generator_cli")
+    python_package("openapi-generator-cli", "7.29.0").join("openapi_generator_cli")
 }
 
 #[test]

@@ -86,8 +86,6 @@ export async function* chunksOf(answer, request, tail, view) {
   if (status === "stopped" || reason === "takeover") {
     // This reason keeps the AI SDK from continuing the answer automatically.
     yield { type: "finish", finishReason: "interrupted" }
-    // Svelte's AI SDK predates this reason, and only an abort has that effect.
-    if (view.isSvelte) throw abortError("The answer was interrupted")
   } else if (status === "failed") yield { type: "error", errorText: FAILED_TEXT }
   else if (status === "lost" && !answer.result) yield { type: "error", errorText: LOST_TEXT }
 }

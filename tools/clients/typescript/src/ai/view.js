@@ -26,12 +26,6 @@ export class ChatView {
   /** The page's copy of an answer, whose responses the next `show` drops. @type {UIMessage | undefined} */
   #withdrawn
 
-  /** Svelte's `Chat` has an older AI SDK than the other frameworks. */
-  get isSvelte() {
-    const { chat } = this
-    return chat !== undefined && !("setMessages" in chat) && Array.isArray(chat.messages)
-  }
-
   /**
    * Takes the helpers of a render, and notices what the page has changed without a request. It looks
    * at the rendered list first, because a `read` after each render would never end.
