@@ -275,8 +275,6 @@ const EVIDENCE_MS = 1000
 
 /** What is known about uploads to one list of URLs through one `fetch`. @internal */
 class Streaming {
-  /** Whether the server lets an upload continue a producer's numbers. Version 0.4.0 does not. */
-  continuesProducers = false
   #worksUntil = 0
   #probeDueAt = 0
   #failures = 0
@@ -311,7 +309,7 @@ class Streaming {
    * @param {number} sentMs how long the client streamed @param {number} [receivedMs] the response's `streamed_ms`
    */
   note(sentMs, receivedMs) {
-    this.continuesProducers = receivedMs !== undefined
+    // A cluster of 0.7.0 that has not recorded its protocol omits the member.
     if (receivedMs === undefined) return this.revoke()
     if (sentMs < EVIDENCE_MS) return
     if (sentMs / 2 <= receivedMs) this.#confirm()
@@ -324,7 +322,6 @@ class Streaming {
   }
 
   #confirm() {
-    this.continuesProducers = true
     this.#worksUntil = performance.now() + RESULT_MS
     this.#failures = 0
   }
@@ -776,7 +773,7 @@ class Connection {
    * `onOpen` gets the life that a connection names, before its first event.
    * After the server has ended a stream, the next connection waits for a random part of `spreadMs`.
    * @param {string} path
-   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean, spreadMs?: number }} asked
+   * @param {Asked & { onOpen?: (createdAt?: string) => void, hasBegun?: boolean, spreadMs?: number }} asked
    */
   async *listen(path, { query, signal: own, onOpen, hasBegun, isInAnswer, spreadMs }) {
     const { signal, unlink } = this.closing.link(own)
@@ -808,7 +805,8 @@ class Connection {
                 hasExpired = true
                 break reading
               }
-              if (!isOpen) await onOpen?.(named)
+              // A named event ends a tail, and the 204 that stands for one names no life.
+              if (!isOpen && !frame.event) onOpen?.(named)
               isOpen = tries.hasBegun = true
               if (!frame.retry) {
                 tries.count = 0
@@ -1148,8 +1146,7 @@ class Lease {
         const isDue = Math.min(this.#ackDueAt, this.#heldUntil) <= performance.now()
         if (!this.#hasEnded && isDue) await this.#acknowledge(false, signal)
         if (this.#hasEnded || this.#heldUntil <= performance.now()) return
-        // Version 0.3.0 does not count.
-        change.deliveries = this.#batch.deliveries ?? 1
+        change.deliveries = this.#batch.deliveries
         yield change.kind === "deleted"
           ? change
           : { ...change, session: sessions.get(change.session_id) }
@@ -1743,24 +1740,18 @@ class Writer {
   /** @param {Waiting} call @param {Upload} upload */
   async #sendUpload(call, upload) {
     const { streaming } = this._connection
-    const { id, seq } = (streaming.continuesProducers && this.#producer) || {
-      id: randomId(),
-      seq: 1,
-    }
+    const { id, seq } = this.#producer ?? { id: randomId(), seq: 1 }
     const query = { run: this.#run, producer_id: id, producer_seq: seq }
     const { response, error } = await this._request("POST", "/append", { query, upload })
       .then(response => ({ response: response ?? {}, error: undefined }))
       .catch(error => ({ response: error.details ?? {}, error }))
     upload.end()
-    // A server of 0.4.0 has taken over the URL. It has counted from 1, and so has stored nothing.
-    const isMiscounted =
-      error?.code === "producer_replay_conflict" && response.producer_seq === undefined && seq !== 1
     // A proxy's 400 or 413 does not say what is stored.
     const hasInvalidPart = isInvalid(error) && error.code !== "no_answer"
-    const stored = isMiscounted ? 0 : (response.events ?? 0)
+    const stored = response.events ?? 0
     const rest = upload.events.slice(stored)
     if (response.stop) this.#isStopping = true
-    if (!error || isMiscounted) {
+    if (!error) {
       streaming.note(
         upload.tries === 1 && !response.stop ? upload.streamedMs : 0,
         response.streamed_ms,
@@ -1772,7 +1763,7 @@ class Writer {
     if (rest.length === 0) return call.resolve([])
     // A reader's stop or an invalid part has ended the upload, and a batch takes the rest. With the same producer, a try that
     // arrives late cannot store the rest again.
-    if (!error || isMiscounted || hasInvalidPart) return this.#send([{ ...call, events: rest }])
+    if (!error || hasInvalidPart) return this.#send([{ ...call, events: rest }])
     this.#producer = undefined
     giveUp(call, error)
   }
@@ -2240,8 +2231,6 @@ const ENDS = /** @type {Record<string, string>} */ ({
 
 /** The handle of one session. */
 export class Session extends Writer {
-  /** The `created_at` that `get` returned last. It binds no read. @type {string | undefined} */
-  #lifeSeen
   #client
 
   /** @param {Starcite} client @param {Connection} connection @param {string} id @internal */
@@ -2262,10 +2251,8 @@ export class Session extends Writer {
   }
 
   /** Reads the session's record. @param {options.Cancel} [options] @returns {Promise<SessionRecord>} */
-  async get(options) {
-    const record = await this._request("GET", "", options)
-    this.#lifeSeen = record.created_at
-    return record
+  get(options) {
+    return this._request("GET", "", options)
   }
 
   /** Like `get`, but refuses the session of another owner. @param {options.Owners & options.Cancel} options @internal */
@@ -2403,19 +2390,13 @@ export class Session extends Writer {
 
   /** One request's page. @param {options.PageOptions} options @returns {Promise<Page<any>>} */
   async #page(options) {
-    const [{ createdAt, signal }, query] = [options, readQuery(options)]
-    for (;;) {
-      const lifeBefore = createdAt ?? this.#lifeSeen
-      /** @type {string | undefined} */ let named
-      const page = await this._request("GET", "/events", {
-        query,
-        signal,
-        onLife: life => (named = life),
-      })
-      const life = named ?? (await this.#getLife({ createdAt, signal })).created_at
-      // Version 0.2.0 names no life. Its page is of the life that existed both before and after it.
-      if (named || life === lifeBefore) return { ...page, created_at: life }
-    }
+    /** @type {string | undefined} */ let named
+    const page = await this._request("GET", "/events", {
+      query: readQuery(options),
+      signal: options.signal,
+      onLife: life => (named = life),
+    })
+    return { ...page, created_at: requireLife(named, `GET ${this._path}/events`) }
   }
 
   /** The events after a cursor that exist now. @param {options.PageOptions} options */
@@ -2478,10 +2459,7 @@ export class Session extends Writer {
       Object.assign(query, { cursor: next_cursor ?? last_seq, last: undefined, created_at })
     }
     /** @param {string} [named] */
-    const onOpen = async named => {
-      query.created_at =
-        named ?? (await this.#getLife({ createdAt: query.created_at, signal })).created_at
-    }
+    const onOpen = named => void (query.created_at = requireLife(named, `GET ${path}`))
     const stream = this._connection.listen(path, {
       query,
       signal,
@@ -2628,7 +2606,7 @@ async function create(client, connection, { id, fork, signal, ...about } = {}) {
   checkOwners(about)
   const session = client.session(id === undefined ? `ses_${randomId()}` : id)
   // A fork shares events only under an id that the server chooses, and the key makes a retry find
-  // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
+  // that fork.
   const shared = id === undefined &&
     fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
   const body = { id: session.id, fork, ...snake(about), ...shared }
@@ -2647,6 +2625,17 @@ async function create(client, connection, { id, fork, signal, ...about } = {}) {
     for (; made.last_seq < seq; made = await session.get({ signal })) await pause(200, signal)
     return session
   }
+}
+
+/**
+ * Without its session's `created_at`, a reader could continue in a later session with the same id.
+ * @param {string | undefined} named by the response @param {string} request
+ */
+function requireLife(named, request) {
+  if (named) return named
+  const message =
+    "The response lacks the header starcite-created-at: a proxy must pass it on, and expose it to pages"
+  throw new StarciteError("no_answer", message, request, { status: 200 })
 }
 
 /**
@@ -2774,7 +2763,7 @@ export class Starcite {
   async *list({ order, archived, include, limit, signal, ...filters } = {}) {
     const wanted = { order, archived, include, limit, ...listFilters(filters) }
     const { owner } = filters
-    // A server of 0.3.0 ignores `owner`.
+    // The server's `owner` does not compare the tenant.
     const isOwned = (/** @type {SessionRecord} */ record) => !owner || belongsTo(record, owner)
     for (let page; page?.next_cursor !== null;) {
       const query = { ...wanted, cursor: page?.next_cursor }

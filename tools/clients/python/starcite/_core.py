@@ -19,7 +19,7 @@ from .types import Event, EventPage
 VERSION = "0.8.0"
 #: Seconds until a request counts as lost. The server answers within 10.
 ANSWER_SECONDS = 15.0
-#: Seconds of silence until a stream counts as lost. The server sends a comment after 5, version 0.2.0 after 10.
+#: Seconds of silence until a stream counts as lost. The server sends a comment after 5.
 SILENCE_SECONDS = 25.0
 #: The same for the copy of a session's events.
 FORK_SECONDS = 600.0
@@ -29,7 +29,7 @@ CHANGES_SPREAD_SECONDS = 3.0
 #: A request fails after so many unverifiable certificates in a row, or one for each URL. A balancer may have better
 #: nodes.
 CERTIFICATE_TRIES = 3
-#: The header in which a page or a tail names the life of its session. Version 0.2.0 sends none.
+#: The header in which a page or a tail names the life of its session.
 LIFE_HEADER = "starcite-created-at"
 #: The path of subscriptions, and so of feeds. Their errors have the form of Durable Streams.
 SUBSCRIPTIONS = "/v1/stream/__ds/subscriptions/"
@@ -188,6 +188,14 @@ def foreign(request: str, response: httpx.Response) -> StarciteError:
     error = StarciteError(request, "bad_answer", response.text[:200], status)
     error.may_be_done = response.is_success or status >= 500 or status in PROXY_TIMEOUTS
     return error
+
+
+def life_of(request: str, headers: httpx.Headers) -> str:
+    """The `created_at` of a response's session. Without it, a reader could continue in a later session of that id."""
+    if LIFE_HEADER not in headers:
+        text = f"the response lacks the header {LIFE_HEADER}; a proxy must pass it on"
+        raise StarciteError(request, "bad_answer", text, 200)
+    return headers[LIFE_HEADER]
 
 
 def other_life(request: str, created_at: str) -> EventsGone:

@@ -71,8 +71,7 @@ def changes_of(batch: Mapping[str, Any]) -> list[FeedChange]:
     sessions = {session["id"]: session for session in batch["sessions"]}
     changes: list[FeedChange] = batch["changes"]
     for change in changes:
-        # Version 0.3.0 does not count.
-        change["deliveries"] = batch.get("deliveries", 1)
+        change["deliveries"] = batch["deliveries"]
         if change["kind"] != "deleted":
             change["session"] = sessions[change["session_id"]]
     return changes

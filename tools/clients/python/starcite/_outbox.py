@@ -231,10 +231,8 @@ class Outbox:
             self._is_busy = bool(self._calls)
             return self._calls[0] if self._calls else None
 
-    def upload(self, continues_producer: bool) -> tuple[str, int]:
+    def upload(self) -> tuple[str, int]:
         """The producer and the first number for an upload of the segment that was taken."""
-        if not continues_producer:
-            self._begin()
         return self._producer, self._next
 
     def batch(self) -> Request:

@@ -25,13 +25,11 @@ class Route:
     """The way to one URL. There is no lock, because a forked child could inherit it locked. A race costs one probe."""
 
     def __init__(self) -> None:
-        #: Whether the server lets an upload continue a producer, which version 0.4.0 does not.
-        self.continues_producers = False
         self._streams_until = self._probe_at = 0.0
         self._has_failed = False
 
     def streams(self) -> bool:
-        return self.continues_producers and monotonic() < self._streams_until
+        return monotonic() < self._streams_until
 
     def claim_probe(self) -> bool:
         """Returns whether the caller must send a probe. A probe without a result needs no report."""
@@ -58,7 +56,7 @@ class Route:
         self._streams_until = 0.0
 
     def _confirm(self, response: Mapping[str, Any], seconds: float) -> bool:
-        self.continues_producers = "streamed_ms" in response
+        # A cluster of 0.7.0 that has not recorded its protocol omits `streamed_ms`, and so gets batches.
         if seconds < PROBE_PAUSE_SECONDS or response.get("streamed_ms", 0) / 1000 < seconds / 2:
             return False
         self._streams_until, self._has_failed = monotonic() + RESULT_SECONDS, False

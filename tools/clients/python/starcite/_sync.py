@@ -144,7 +144,6 @@ class Starcite:
         body = {**fields, "id": session.id}
         if id is None and "fork" in fields:
             # A fork shares events only under an id that the server chooses, and the key makes a retry find that fork.
-            # Version 0.2.0 ignores `share` and the key, and copies the events under our id.
             body.update(idempotency_key=session.id, fork={**fields["fork"], "share": True})
         try:
             created = self._request("POST", session_path(), body, is_repeatable=may_exist, seconds=seconds)
@@ -175,7 +174,7 @@ class Starcite:
         `metadata`, `owner` and `forked_from` are filters, and an unusable value such as `None` is an error. `archived`
         selects hidden sessions. `include` adds the newest event of each session."""
         wanted = core.list_parameters(metadata, filters)
-        # A server of 0.3.0 ignores this filter.
+        # The server's `owner` does not compare the tenant.
         owner = filters.get("owner")
         while limit is None or limit > 0:
             wanted["limit"] = str(min(limit or 100, 100))
@@ -356,15 +355,15 @@ class Starcite:
         path: str,
         query: dict[str, str],
         *,
-        session: Session | None = None,
+        is_tail: bool = False,
         opening: Any = None,
         answer: Answer | None = None,
         is_endless: bool = False,
         spread_seconds: float = 0.0,
         is_wanted: Callable[[], bool] = lambda: True,
     ) -> Generator[Any, None, None]:
-        """The data of server-sent events. Goes on behind the last one when the connection breaks or ends, in the same
-        life of `session`. `opening` comes first on each connection. Another thread ends it through `is_wanted`.
+        """The data of server-sent events. Goes on behind the last one when the connection breaks or ends, a tail in the
+        same life. `opening` comes first on each connection. Another thread ends it through `is_wanted`.
         After the server has ended a stream, the next connection waits for a random part of `spread_seconds`."""
         request, tries = f"GET {path}", core.Tries(self._retry_seconds)
         tries.is_endless = is_endless
@@ -389,8 +388,6 @@ class Starcite:
                     )
                     response = connection.enter_context(opened)
                     if response.status_code == 204:
-                        if session is not None:
-                            session._bind_life(query, response.headers)
                         return
                     if response.status_code != 200:
                         response.read()
@@ -405,8 +402,9 @@ class Starcite:
                                     tries.reset()
                             else:
                                 core.check_first(request, message)
-                                if session is not None:
-                                    session._bind_life(query, response.headers)
+                                if is_tail:
+                                    # The next connections name the life of this one.
+                                    query["created_at"] = core.life_of(request, response.headers)
                                 has_begun = tries.is_endless = True
                                 if opening is not None:
                                     yield opening
@@ -755,7 +753,7 @@ class _Writer:
 
     def _upload(self, outbox: Outbox, segment: Segment) -> None:
         route, body = self._client._route, _UploadBody(segment, self._streams)
-        producer, number = outbox.upload(route.continues_producers)
+        producer, number = outbox.upload()
         path = session_path(self._session, "append")
         query = parameters(run=self._run, producer_id=producer, producer_seq=number)
         # Both calls share the knowledge that an attempt may have stored parts.
@@ -774,12 +772,10 @@ class _Writer:
         except StarciteError as error:
             answer, refusal = error.details, error
         self.is_stopped = self.is_stopped or answer.get("stop", False)
-        # Version 0.4.0 numbers each upload from 1, so it has taken this one for a retry.
-        is_misread = number > 1 and "events" in answer and "producer_seq" not in answer
-        outbox.uploaded(segment, 0 if is_misread else answer.get("events", 0))
+        outbox.uploaded(segment, answer.get("events", 0))
         if "events" in answer:
             route.uploaded(answer, 0.0 if segment.texts else body.seconds)
-        if refusal and segment.texts and not (is_misread or is_invalid(refusal) or rejects_streams(refusal)):
+        if refusal and segment.texts and not (is_invalid(refusal) or rejects_streams(refusal)):
             raise refusal
 
     def _probe_if_due(self) -> None:
@@ -893,8 +889,6 @@ class Session:
         self.id = id
         self._client = client
         self._writer = _Writer(client, id)
-        #: The `created_at` that `get` returned last. It binds no read.
-        self._life_seen: str | None = None
 
     def _ask(self, method: str, *parts: object, body: Any = None, **options: Any) -> Any:
         return self._client._request(method, session_path(self.id, *parts), body, **options)
@@ -902,7 +896,6 @@ class Session:
     def get(self) -> t.Session:
         """Reads the session's record."""
         record: t.Session = self._ask("GET")
-        self._life_seen = record["created_at"]
         return record
 
     def _get_owned(self, owner: t.Owner, accepted: Sequence[t.Owner]) -> t.Session:
@@ -920,11 +913,6 @@ class Session:
         if created_at is not None and created_at != record["created_at"]:
             raise core.other_life(f"GET {session_path(self.id)}", created_at)
         return record
-
-    def _bind_life(self, query: dict[str, str], headers: httpx.Headers) -> None:
-        """Makes the next connections of a tail name the life of this one."""
-        named = headers.get(core.LIFE_HEADER)
-        query["created_at"] = named or (self._get_life(query.get("created_at")))["created_at"]
 
     def update(self, **changes: Unpack[t.SessionChange]) -> t.Session:
         """Updates the title, the metadata (by key) or the expiry. `None` removes the title or the expiry. In metadata
@@ -1059,15 +1047,10 @@ class Session:
 
     def _page(self, query: dict[str, str]) -> t.EventPage:
         """One request's page."""
-        created_at = query.get("created_at")
-        while True:
-            life_before = created_at or self._life_seen
-            page, headers = self._client._exchange("GET", session_path(self.id, "events"), query=query)
-            named = headers.get(core.LIFE_HEADER)
-            page["created_at"] = named or (self._get_life(created_at))["created_at"]
-            # Version 0.2.0 names no life. Its page is of the life that existed both before and after it.
-            if named or page["created_at"] == life_before:
-                return cast(t.EventPage, page)
+        path = session_path(self.id, "events")
+        page, headers = self._client._exchange("GET", path, query=query)
+        page["created_at"] = core.life_of(f"GET {path}", headers)
+        return cast(t.EventPage, page)
 
     def turns(
         self,
@@ -1144,7 +1127,7 @@ class Session:
             del query["last"]
             query.update(cursor=str(core.scanned_seq(page)), created_at=page["created_at"])
         path = session_path(self.id, "tail")
-        events = self._client._stream(path, query, session=self, answer=answer, is_endless=reads_first)
+        events = self._client._stream(path, query, is_tail=True, answer=answer, is_endless=reads_first)
         try:
             for event in events:
                 answer.note(event)
@@ -1406,7 +1389,7 @@ class Run:
         """Learns at once that the run shall stop, that another has taken its place, or that its session is gone."""
         session, query = self._session, parameters(["run.stop_requested", "run.ended"], cursor=self._seq)
         path = session_path(session.id, "tail")
-        events = session._client._stream(path, query, session=session, is_wanted=lambda: self._is_active)
+        events = session._client._stream(path, query, is_tail=True, is_wanted=lambda: self._is_active)
         try:
             for event in events:
                 if is_run_event(event) and event["payload"].get("run") == self.id:

@@ -76,8 +76,8 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
     LangGraph looks for a checkpoint whenever it enters a subgraph. In a shared session, each such search would read the
     whole thread. The server deletes a session `ttl_seconds` after its last event.
 
-    With `compress`, values take less space, and the client of version 0.3.0 cannot read them. An `owner` function
-    gets the `thread_id`, and may block. The saver uses only the sessions of `owner` and `accepted_owners`."""
+    With `compress`, values take less space. An `owner` function gets the `thread_id`, and may block. The saver
+    uses only the sessions of `owner` and `accepted_owners`."""
 
     def __init__(
         self,

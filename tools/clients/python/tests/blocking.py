@@ -67,7 +67,7 @@ _END = object()
 
 async def _next(items: AsyncIterator[object]) -> object:
     try:
-        return await items.__anext__()
+        return await anext(items)
     except StopAsyncIteration:
         return _END
 

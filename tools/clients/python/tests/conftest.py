@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import random
-import re
 import signal
 import socket
 import subprocess
@@ -125,8 +124,8 @@ class Network:
         self.buffers = False
         #: Whether it responds to a streamed request with 411.
         self.requires_length = False
-        #: Whether it hides an upload's `producer_seq`, which version 0.4.0 ignores.
-        self.is_older = False
+        #: Whether responses lack `streamed_ms`, as those of a cluster of 0.7.0 can.
+        self.hides_streamed_ms = False
         self._sockets: list[socket.socket] = []
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
@@ -177,6 +176,9 @@ class _Connection:
                 elif self._is_append and self._network.answers_to_lose > 0:
                     self._network.answers_to_lose -= 1
                     break
+                elif self._network.hides_streamed_ms:
+                    # The body must keep its length.
+                    data = data.replace(b'"streamed_ms"', b'"xxxxxxxxxxx"')
                 target.sendall(data)
         except OSError:
             pass
@@ -192,8 +194,6 @@ class _Connection:
             self._is_streamed = b"transfer-encoding: chunked" in data.lower()
             if self._is_append:
                 network.appends.append(line)
-            if network.is_older:
-                data = re.sub(rb"&producer_seq=\d+", b"", data)
             if self._is_streamed and network.requires_length:
                 client.sendall(b"HTTP/1.1 411 Length Required\r\ncontent-length: 0\r\n\r\n")
         if self._is_streamed and network.requires_length:

@@ -18,8 +18,8 @@ class Gateway:
 
     def __init__(self, port: int) -> None:
         self.port = port
-        #: Whether it removes what version 0.2.0 ignores and does not send.
-        self.is_older = False
+        #: Whether it passes on the header `starcite-created-at`.
+        self.passes_life = True
         #: Status and body of responses that replace the server's to the next POST requests.
         self.timeouts: list[tuple[int, str]] = []
         #: Path, query and body of each request.
@@ -53,13 +53,6 @@ class _Handler(BaseHTTPRequestHandler):
         query, content = dict(parse_qsl(url.query)), self.rfile.read(int(self.headers.get("content-length", 0)))
         gateway.requests.append((url.path, dict(query), json.loads(content or "null")))
         gateway.before(url.path, query)
-        if gateway.is_older and self.command == "GET":
-            query.pop("created_at", None)
-        if gateway.is_older and self.command == "POST" and url.path == "/v1/sessions":
-            body = json.loads(content)
-            body.pop("idempotency_key", None)
-            body.get("fork", {}).pop("share", None)
-            content = json.dumps(body).encode()
         headers = {name: self.headers[name] for name in ("accept", "last-event-id") if name in self.headers}
         with contextlib.closing(HTTPConnection("127.0.0.1", gateway.port)) as server:
             server.request(self.command, f"{url.path}?{urlencode(query)}", content or None, headers)
@@ -76,7 +69,7 @@ class _Handler(BaseHTTPRequestHandler):
                 self.wfile.write(text.encode())
                 return
             self.send_response(response.status)
-            if not gateway.is_older and (life := response.getheader("starcite-created-at")):
+            if gateway.passes_life and (life := response.getheader("starcite-created-at")):
                 self.send_header("starcite-created-at", life)
             self.end_headers()
             with contextlib.suppress(OSError, HTTPException):

@@ -72,7 +72,7 @@ async def anyio_group(work: Work) -> None:
 def test_a_timeout_frees_the_chat_at_once(shared_server: Server, limit: Callable[[Work], Awaitable[None]]) -> None:
     async def test() -> None:
         chat = await AsyncStarcite(shared_server.url).create()
-        with pytest.raises((TimeoutError, asyncio.TimeoutError)):
+        with pytest.raises(TimeoutError):
             await limit(hang(chat, hold_clock()))
         assert await statuses(chat) == ["failed"]
         async with chat.run():
@@ -127,7 +127,7 @@ def test_a_silent_server_does_not_hold_up_a_timeout(network: Network, monkeypatc
         task = asyncio.ensure_future(hang(chat, started))
         await started.wait()
         network.is_silent = True
-        with pytest.raises(asyncio.TimeoutError):
+        with pytest.raises(TimeoutError):
             await asyncio.wait_for(task, 0.01)
         network.is_silent = False
 

@@ -96,9 +96,9 @@ def test_a_worker_that_blocks_its_loop_acknowledges_before_its_next_change(share
         chat = chat_of(starcite, 2)
         feed = AsyncStarcite(shared_server.url).feed(chat.id, pattern=chat.id, lease_seconds=600, worker="same")
         run = loop.run_until_complete
-        assert brief(run(feed.__anext__())) == "First"
+        assert brief(run(anext(feed))) == "First"
         time.sleep(1.1)
-        assert brief(run(feed.__anext__())) == 1
+        assert brief(run(anext(feed))) == 1
         assert brief(next(starcite.feed(chat.id, pattern=chat.id, lease_seconds=600, worker="same"))) == 1
         run(feed.aclose())
 
@@ -108,6 +108,6 @@ def test_workers_that_block_for_longer_than_the_lease_make_progress(shared_serve
         chat, client = chat_of(starcite, 2), AsyncStarcite(shared_server.url)
         # Each loop stands still until the other worker has taken the batch.
         workers = [(loop, client.feed(chat.id, pattern=chat.id, lease_seconds=1)) for loop in (one, other)]
-        assert 2 in (brief(loop.run_until_complete(feed.__anext__())) for loop, feed in 5 * workers)
+        assert 2 in (brief(loop.run_until_complete(anext(feed))) for loop, feed in 5 * workers)
         for loop, feed in workers:
             loop.run_until_complete(feed.aclose())

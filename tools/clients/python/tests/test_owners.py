@@ -11,7 +11,7 @@ import pytest
 from conftest import Server
 from issuer import token
 
-from starcite import Starcite, StarciteError, _core
+from starcite import Starcite, StarciteError
 from starcite.types import Owner
 
 ANN: Owner = {"type": "user", "id": "ann"}
@@ -71,21 +71,17 @@ def test_none_neither_gives_a_chat_to_the_backend_nor_widens_a_token(
             )
 
 
-def test_a_list_by_owner_has_no_other_sessions(
-    connect: Callable[..., Starcite], token_url: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_list_by_owner_has_no_other_sessions(connect: Callable[..., Starcite], token_url: str) -> None:
     backend = connect(token_url, token(60))
     owner: Owner = {"type": "user", "id": f"idp:{backend.create().id}"}
     chat = backend.create(owner=owner)
     backend.create(owner={"type": "agent", "id": owner["id"]})
     assert [session["id"] for session in backend.list(owner=owner)] == [chat.id]
+    assert not list(backend.list(owner={**owner, "tenant_id": "other"}))
     invalid: list[Any] = [None, "user:ann", {"type": "user"}, {"type": "user", "id": ""}]
     for value in invalid:
         with pytest.raises(StarciteError, match="`owner`"):
             list(backend.list(owner=value))
-    # Without the filter, the server responds as one of 0.3.0 does.
-    monkeypatch.setattr(_core, "list_parameters", lambda *_: {"order": "recent"})
-    assert [session["id"] for session in backend.list(1, owner=owner)] == [chat.id]
 
 
 def test_remove_metadata_removes_keys_and_none_is_a_value(connect: Callable[..., Starcite], token_url: str) -> None:

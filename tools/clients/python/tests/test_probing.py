@@ -111,7 +111,7 @@ def test_uploads_and_appends_share_a_producer_despite_lost_responses(connect: Co
     assert [event["producer_seq"] for event in stored(chat)] == [1, 2, 3, 4, 5, 6]
 
 
-@pytest.mark.parametrize("obstacle", ["buffers", "requires_length", "is_older"])
+@pytest.mark.parametrize("obstacle", ["buffers", "requires_length", "hides_streamed_ms"])
 def test_batches_linger_where_uploads_do_not_work(connect: Connect, network: Network, obstacle: str) -> None:
     setattr(network, obstacle, True)
     began_at = time.monotonic()
@@ -120,7 +120,7 @@ def test_batches_linger_where_uploads_do_not_work(connect: Connect, network: Net
     assert len(batches(network)) <= 3 + 10 * (time.monotonic() - began_at)
 
 
-@pytest.mark.parametrize("obstacle", ["buffers", "requires_length", "is_older"])
+@pytest.mark.parametrize("obstacle", ["buffers", "requires_length", "hides_streamed_ms"])
 def test_an_answer_returns_to_batches(
     connect: Connect, network: Network, obstacle: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -130,7 +130,6 @@ def test_an_answer_returns_to_batches(
     route = route_to(network.url)
 
     def has_returned(_: int) -> bool:
-        # The first upload must continue a producer.
         if batches(network) and route._has_failed and not uploads(network):
             assume_streaming(network.url)
         return bool(uploads(network)) and not route.streams() and "?" not in network.appends[-1]
@@ -227,7 +226,7 @@ def test_a_timeout_keeps_the_parts_and_leaves_no_task(
 
         task = asyncio.ensure_future(write())
         await is_silent.wait()
-        with pytest.raises(asyncio.TimeoutError):
+        with pytest.raises(TimeoutError):
             await asyncio.wait_for(task, 0.01)
         _, answer, end = (await chat.events(join="text"))["events"]
         assert (answer["payload"]["text"], end["payload"]["status"]) == ("abc", "failed")

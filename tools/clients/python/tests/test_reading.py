@@ -100,10 +100,9 @@ def test_a_filter_that_cannot_be_used_is_an_error(starcite: Starcite) -> None:
     assert [session["id"] for session in starcite.list(metadata={"user": user})] == [chat.id]
 
 
-@pytest.fixture(params=["newest", "older"])
-def chat(request: pytest.FixtureRequest, connect: Connect, gateway: Gateway) -> Session:
-    """A session with two events, on a server that names lives and on one that does not."""
-    gateway.is_older = request.param == "older"
+@pytest.fixture
+def chat(connect: Connect, gateway: Gateway) -> Session:
+    """A session with two events."""
     chat = connect(gateway.url).create()
     write(chat, "message", [{"text": "old"}] * 2)
     return chat
@@ -156,9 +155,17 @@ def test_a_handle_outlives_its_session(chat: Session, starcite: Starcite) -> Non
     assert texts(chat.events(cursor=1)["events"]) == texts(islice(chat.follow(1), 1)) == ["new"]
 
 
+def test_a_read_fails_if_a_proxy_removes_the_header_of_the_life(chat: Session, gateway: Gateway) -> None:
+    gateway.passes_life = False
+    with pytest.raises(StarciteError, match="lacks the header starcite-created-at"):
+        chat.events()
+    with pytest.raises(StarciteError, match="lacks the header starcite-created-at"):
+        next(chat.follow())
+
+
 def test_follow_gets_an_event_that_arrives_during_the_scan(gateway: Gateway) -> None:
     def end_early(_: str, query: dict[str, str]) -> None:
-        """Such a page ends before its `last_seq`, as one of version 0.3.0 can."""
+        """Such a page ends before its `last_seq`."""
         if "last" in query:
             query.update(before="2", limit=query.pop("last"))
 

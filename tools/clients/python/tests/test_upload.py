@@ -256,13 +256,3 @@ def test_an_upload_is_bounded_in_time(streaming: Connect, network: Network, monk
         text = run.pipe(model())
     assert "".join(texts(chat)) == text
     assert producer_count(chat) == 1
-
-
-def test_each_upload_to_an_older_server_has_its_own_producer(streaming: Connect, network: Network) -> None:
-    network.is_older = True
-    chat = streaming(network.url).create()
-    with chat.run() as run:
-        run.pipe(iter("ab"))
-        run.append("token", {"text": "c"})
-        run.pipe(iter("ab"))
-    assert (texts(chat), producer_count(chat)) == (list("abcab"), 2)

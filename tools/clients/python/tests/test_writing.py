@@ -99,16 +99,14 @@ def test_a_proxys_timeout_moves_on_to_the_next_url(
     assert len(gateway.timeouts) == 99
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-def test_a_fork_shares_where_it_can_and_is_created_once(connect: Connect, gateway: Gateway, is_older: bool) -> None:
-    gateway.is_older = is_older
+def test_a_fork_shares_where_it_can_and_is_created_once(connect: Connect, gateway: Gateway) -> None:
     starcite = connect(gateway.url)
     chat = starcite.create()
     chat.append_batch(batch("a", "b"))
     gateway.timeouts = [TIMEOUT]
     fork = chat.fork(1)
     # The server copies under the client's id, and shares under one that it chooses.
-    assert (fork.id == gateway.requests[2][2]["id"]) is is_older
+    assert fork.id != gateway.requests[2][2]["id"]
     assert [session["id"] for session in starcite.list(forked_from=chat.id)] == [fork.id]
     assert [event["type"] for event in fork.events()["events"]] == ["a"]
     assert chat.fork(id=f"{chat.id}_named").id == f"{chat.id}_named"

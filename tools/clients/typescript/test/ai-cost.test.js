@@ -175,7 +175,7 @@ for (const [name, streamed] of Object.entries(STREAMS)) {
         ({ payload }) => payload.type === "data-last",
       ),
     )
-    // A reader of version 0.4.0 gives the AI SDK every stored chunk.
+    // Every stored chunk gives the same message as the snapshot does.
     const { events } = await session.events({ types: ["ai.chunk"], join: "delta", limit: 1000 })
     const stream = ReadableStream.from(events.map(({ payload }) => payload))
     const { parts } = (await take(readUIMessageStream({ stream, terminateOnError: true }))).at(-1)

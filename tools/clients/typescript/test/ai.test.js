@@ -511,7 +511,7 @@ test("readers get a message that arrives during the scan for the last ones", asy
   const session = await starcite.create()
   for (const id of "ab") await addMessage(session, question(id))
   const { seq } = (await session.events({ last: 1, types: ["ai.message"] })).events[0]
-  // Such a page ends before its `last_seq`, as one of version 0.3.0 can.
+  // Such a page ends before its `last_seq`.
   const early = (url, init) => fetch(url.replace("last=", `before=${seq}&limit=`), init)
   const reader = new Starcite(server.url, { fetch: early }).session(session.id)
   const transcript = await Transcript.load(reader, 1)

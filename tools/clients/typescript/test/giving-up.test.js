@@ -25,7 +25,7 @@ test("a closed client ends its streams, and uses its token no more", async () =>
   // Each of these has more to yield than its reader has taken.
   const unread = [chat.follow(), chat.follow({ last: 2, types: ["a", "b"] }), starcite.list()]
   for (const stream of unread) await stream.next()
-  const waiting = chat.follow({ last: 0 }).next()
+  const waiting = chat.follow({ cursor: 2 }).next()
   const run = await chat.begin()
   await waiting
   const pending = assert.rejects(chat.follow({ types: ["never"] }).next(), CLOSED)

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { Starcite } from "../starcite.js"
-import { network, numbers, olderFetch, serve, take, texts } from "./server.js"
+import { network, numbers, serve, take, texts } from "./server.js"
 
 const server = await serve({ after })
 await server.ready()
@@ -122,71 +122,66 @@ async function replace({ id }) {
   await write(await starcite.create({ id }), "message", ["new", "new", "new"])
 }
 
-for (const [version, fetch] of Object.entries({ newest: globalThis.fetch, older: olderFetch })) {
-  const invalidated = error =>
-    error.code === "resume_invalidated" && error.details.next_cursor === 0
-  /** A session with two events. `before` gets each URL before the server does. */
-  const begin = async (before = () => {}, url = server.url) => {
-    const chat = await new Starcite(url, {
-      fetch: async (to, init) => (await before(to), fetch(to, init)),
-    }).create()
-    await write(chat, "message", ["old", "old"])
-    return chat
-  }
+const invalidated = error => error.code === "resume_invalidated" && error.details.next_cursor === 0
 
-  test(`${version} server: a stored cursor of another life is refused`, async () => {
-    const chat = await begin()
-    const { created_at: createdAt } = await chat.events()
-    assert.equal(createdAt, (await chat.get()).created_at)
-    assert.deepEqual(texts((await chat.events({ cursor: 1, createdAt })).events), ["old"])
-    await replace(chat)
-    await assert.rejects(chat.events({ cursor: 2, createdAt }), invalidated)
-    await assert.rejects(take(chat.follow({ cursor: 2, createdAt }), 1), invalidated)
-    await assert.rejects(take(chat.answer({ since: 2, createdAt })), invalidated)
-    await chat.close()
-    await assert.rejects(take(chat.follow({ cursor: 3, createdAt })), invalidated)
-  })
-
-  test(`${version} server: a follower does not resume in another life`, async context => {
-    const net = await network(context, server.port)
-    const chat = await begin(undefined, net.url)
-    const events = chat.follow()
-    assert.deepEqual([(await events.next()).value.seq, (await events.next()).value.seq], [1, 2])
-    net.cut()
-    await replace(chat)
-    await assert.rejects(events.next(), invalidated)
-  })
-
-  test(`${version} server: the pages of one read are of one life`, async () => {
-    const chat = await begin(url => url.includes("before=") && replace(chat))
-    await write(chat, "message", words(1000))
-    await assert.rejects(chat.events({ last: 1002 }), invalidated)
-  })
-
-  test(`${version} server: a handle outlives its session`, async () => {
-    const chat = await begin()
-    await Promise.all([chat.events(), take(chat.follow(), 2)])
-    await chat.delete()
-    await starcite.create({ id: chat.id })
-    await write(chat, "message", ["new", "new"])
-    assert.deepEqual(texts((await chat.events({ cursor: 1 })).events), ["new"])
-    assert.deepEqual(texts(await take(chat.follow({ cursor: 1 }), 1)), ["new"])
-  })
+/** A session with two events. `before` gets each URL before the server does. */
+const begin = async (before = () => {}, url = server.url) => {
+  const chat = await new Starcite(url, {
+    fetch: async (to, init) => (await before(to), fetch(to, init)),
+  }).create()
+  await write(chat, "message", ["old", "old"])
+  return chat
 }
 
-test("a page of an older server is not taken for one of the next life", async () => {
-  const chat = await starcite.create()
-  await write(chat, "message", ["old"])
-  let replaced
-  const fetch = async (url, init) => {
-    if (!url.includes("/events")) await (replaced ??= replace(chat))
-    return olderFetch(url, init)
+test("a stored cursor of another life is refused", async () => {
+  const chat = await begin()
+  const { created_at: createdAt } = await chat.events()
+  assert.equal(createdAt, (await chat.get()).created_at)
+  assert.deepEqual(texts((await chat.events({ cursor: 1, createdAt })).events), ["old"])
+  await replace(chat)
+  await assert.rejects(chat.events({ cursor: 2, createdAt }), invalidated)
+  await assert.rejects(take(chat.follow({ cursor: 2, createdAt }), 1), invalidated)
+  await assert.rejects(take(chat.answer({ since: 2, createdAt })), invalidated)
+  await chat.close()
+  await assert.rejects(take(chat.follow({ cursor: 3, createdAt })), invalidated)
+})
+
+test("a follower does not resume in another life", async context => {
+  const net = await network(context, server.port)
+  const chat = await begin(undefined, net.url)
+  const events = chat.follow()
+  assert.deepEqual([(await events.next()).value.seq, (await events.next()).value.seq], [1, 2])
+  net.cut()
+  await replace(chat)
+  await assert.rejects(events.next(), invalidated)
+})
+
+test("the pages of one read are of one life", async () => {
+  const chat = await begin(url => url.includes("before=") && replace(chat))
+  await write(chat, "message", words(1000))
+  await assert.rejects(chat.events({ last: 1002 }), invalidated)
+})
+
+test("a handle outlives its session", async () => {
+  const chat = await begin()
+  await Promise.all([chat.events(), take(chat.follow(), 2)])
+  await chat.delete()
+  await starcite.create({ id: chat.id })
+  await write(chat, "message", ["new", "new"])
+  assert.deepEqual(texts((await chat.events({ cursor: 1 })).events), ["new"])
+  assert.deepEqual(texts(await take(chat.follow({ cursor: 1 }), 1)), ["new"])
+})
+
+test("a read fails if a proxy removes the header that names the session's life", async () => {
+  const { id } = await begin()
+  async function removing(url, init) {
+    const { body, status } = await fetch(url, init)
+    return new Response(body, { status })
   }
-  const page = await new Starcite(server.url, { fetch }).session(chat.id).events()
-  assert.deepEqual(
-    [texts(page.events), page.created_at],
-    [["new", "new", "new"], (await chat.get()).created_at],
-  )
+  const chat = new Starcite(server.url, { fetch: removing }).session(id)
+  const expected = { code: "no_answer", message: /starcite-created-at/ }
+  await assert.rejects(chat.events(), expected)
+  await assert.rejects(take(chat.follow(), 1), expected)
 })
 
 test("a fetch without response.body does plain requests, and following says what is missing", async () => {

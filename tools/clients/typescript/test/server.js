@@ -30,12 +30,17 @@ export async function serve(test, { env = {}, binary = program } = {}) {
     }
     const where = { PORT: port, STARCITE_DATA_DIR: dir }
     const stdio = ["ignore", "ignore", "pipe"]
-    server.process = spawn(binary, ["serve"], {
+    const child = (server.process = spawn(binary, ["serve"], {
       env: { ...process.env, ...settings, ...where },
       stdio,
-    })
+    }))
     server.log = ""
-    server.process.stderr.on("data", text => (server.log = (server.log + text).slice(-4000)))
+    child.stderr.on("data", text => (server.log = (server.log + text).slice(-4000)))
+    // The tests would report only a refused connection.
+    child.on("close", (code, signal) => {
+      if (code === 0 || child.killed) return
+      console.error(`The server has ended with ${code ?? signal}:\n${server.log}`)
+    })
   }
   server.kill = async (signal = "SIGKILL") => {
     if (!server.process || server.process.exitCode !== null || server.process.signalCode !== null) {
@@ -164,16 +169,3 @@ export const numbers = count => Array.from({ length: count }, (_, n) => n)
 /** A function that chooses from a list, the same way for each seed. */
 export const dice = seed => list => list[(seed = (seed * 48271) % 2147483647) % list.length]
 export const texts = events => events.map(({ payload }) => payload.text)
-
-/** A `fetch` without what version 0.2.0 ignores and does not send: lives, and forks that share. */
-export async function olderFetch(address, init) {
-  const url = new URL(address)
-  if (init.method === "GET") url.searchParams.delete("created_at")
-  const isCreation = init.method === "POST" && url.pathname === "/v1/sessions"
-  const without = (name, value) => (["idempotency_key", "share"].includes(name) ? undefined : value)
-  const body = isCreation ? JSON.stringify(JSON.parse(init.body), without) : init.body
-  const response = await fetch(url, { ...init, body })
-  const headers = new Headers(response.headers)
-  headers.delete("starcite-created-at")
-  return new Response(response.body, { status: response.status, headers })
-}

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { Starcite } from "../starcite.js"
-import { olderFetch, serve, take } from "./server.js"
+import { serve, take } from "./server.js"
 
 const server = await serve({ after })
 await server.ready()
@@ -13,10 +13,10 @@ const batch = (...types) => types.map(type => ({ type }))
 const seqs = receipts => receipts.map(({ seq }) => seq)
 
 /** A client whose gateway replaces the server's response to the first attempt of each POST. */
-function gateway([status, body], { forward = fetch, ...options } = {}) {
+function gateway([status, body], options) {
   const bodies = new Set()
   const timingOut = async (url, init) => {
-    const response = await forward(url, init)
+    const response = await fetch(url, init)
     if (init.method !== "POST" || bodies.has(init.body)) return response
     bodies.add(init.body)
     return new Response(body, { status })
@@ -86,26 +86,24 @@ test("an error of a gateway is an unknown outcome", async () => {
   })
 })
 
-for (const [version, forward] of Object.entries({ newest: fetch, older: olderFetch })) {
-  test(`${version} server: a fork shares where it can, and is created once`, async () => {
-    const chat = await starcite.create()
-    await chat.appendBatch(batch("a", "b"))
-    const { bodies, client } = gateway(TIMEOUT, { forward })
-    const fork = await client.session(chat.id).fork({ seq: 1 })
-    // The server copies under the client's id, and shares under one that it chooses.
-    assert.equal(fork.id === JSON.parse([...bodies][0]).id, version === "older")
-    assert.deepEqual(
-      (await take(starcite.list({ forkedFrom: chat.id }))).map(({ id }) => id),
-      [fork.id],
-    )
-    assert.deepEqual(
-      (await fork.events()).events.map(({ type }) => type),
-      ["a"],
-    )
-    const id = `${chat.id}_named`
-    assert.equal((await (await client.session(chat.id).fork({ id })).get()).id, id)
-  })
-}
+test("a fork shares where it can, and is created once", async () => {
+  const chat = await starcite.create()
+  await chat.appendBatch(batch("a", "b"))
+  const { bodies, client } = gateway(TIMEOUT)
+  const fork = await client.session(chat.id).fork({ seq: 1 })
+  // The server copies under the client's id, and shares under one that it chooses.
+  assert.notEqual(fork.id, JSON.parse([...bodies][0]).id)
+  assert.deepEqual(
+    (await take(starcite.list({ forkedFrom: chat.id }))).map(({ id }) => id),
+    [fork.id],
+  )
+  assert.deepEqual(
+    (await fork.events()).events.map(({ type }) => type),
+    ["a"],
+  )
+  const id = `${chat.id}_named`
+  assert.equal((await (await client.session(chat.id).fork({ id })).get()).id, id)
+})
 
 test("a chunk that reports a failure fails its run", async () => {
   for (const failure of [

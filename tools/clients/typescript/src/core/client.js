@@ -92,7 +92,7 @@ export class Starcite {
   async *list({ order, archived, include, limit, signal, ...filters } = {}) {
     const wanted = { order, archived, include, limit, ...listFilters(filters) }
     const { owner } = filters
-    // A server of 0.3.0 ignores `owner`.
+    // The server's `owner` does not compare the tenant.
     const isOwned = (/** @type {SessionRecord} */ record) => !owner || belongsTo(record, owner)
     for (let page; page?.next_cursor !== null;) {
       const query = { ...wanted, cursor: page?.next_cursor }

@@ -153,7 +153,7 @@ export class Connection {
    * `onOpen` gets the life that a connection names, before its first event.
    * After the server has ended a stream, the next connection waits for a random part of `spreadMs`.
    * @param {string} path
-   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean, spreadMs?: number }} asked
+   * @param {Asked & { onOpen?: (createdAt?: string) => void, hasBegun?: boolean, spreadMs?: number }} asked
    */
   async *listen(path, { query, signal: own, onOpen, hasBegun, isInAnswer, spreadMs }) {
     const { signal, unlink } = this.closing.link(own)
@@ -185,7 +185,8 @@ export class Connection {
                 hasExpired = true
                 break reading
               }
-              if (!isOpen) await onOpen?.(named)
+              // A named event ends a tail, and the 204 that stands for one names no life.
+              if (!isOpen && !frame.event) onOpen?.(named)
               isOpen = tries.hasBegun = true
               if (!frame.retry) {
                 tries.count = 0

@@ -93,8 +93,7 @@ class Lease {
         const isDue = Math.min(this.#ackDueAt, this.#heldUntil) <= performance.now()
         if (!this.#hasEnded && isDue) await this.#acknowledge(false, signal)
         if (this.#hasEnded || this.#heldUntil <= performance.now()) return
-        // Version 0.3.0 does not count.
-        change.deliveries = this.#batch.deliveries ?? 1
+        change.deliveries = this.#batch.deliveries
         yield change.kind === "deleted"
           ? change
           : { ...change, session: sessions.get(change.session_id) }

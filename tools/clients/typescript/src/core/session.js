@@ -41,8 +41,6 @@ const ENDS = /** @type {Record<string, string>} */ ({
 
 /** The handle of one session. */
 export class Session extends Writer {
-  /** The `created_at` that `get` returned last. It binds no read. @type {string | undefined} */
-  #lifeSeen
   #client
 
   /** @param {Starcite} client @param {Connection} connection @param {string} id @internal */
@@ -63,10 +61,8 @@ export class Session extends Writer {
   }
 
   /** Reads the session's record. @param {options.Cancel} [options] @returns {Promise<SessionRecord>} */
-  async get(options) {
-    const record = await this._request("GET", "", options)
-    this.#lifeSeen = record.created_at
-    return record
+  get(options) {
+    return this._request("GET", "", options)
   }
 
   /** Like `get`, but refuses the session of another owner. @param {options.Owners & options.Cancel} options @internal */
@@ -204,19 +200,13 @@ export class Session extends Writer {
 
   /** One request's page. @param {options.PageOptions} options @returns {Promise<Page<any>>} */
   async #page(options) {
-    const [{ createdAt, signal }, query] = [options, readQuery(options)]
-    for (;;) {
-      const lifeBefore = createdAt ?? this.#lifeSeen
-      /** @type {string | undefined} */ let named
-      const page = await this._request("GET", "/events", {
-        query,
-        signal,
-        onLife: life => (named = life),
-      })
-      const life = named ?? (await this.#getLife({ createdAt, signal })).created_at
-      // Version 0.2.0 names no life. Its page is of the life that existed both before and after it.
-      if (named || life === lifeBefore) return { ...page, created_at: life }
-    }
+    /** @type {string | undefined} */ let named
+    const page = await this._request("GET", "/events", {
+      query: readQuery(options),
+      signal: options.signal,
+      onLife: life => (named = life),
+    })
+    return { ...page, created_at: requireLife(named, `GET ${this._path}/events`) }
   }
 
   /** The events after a cursor that exist now. @param {options.PageOptions} options */
@@ -279,10 +269,7 @@ export class Session extends Writer {
       Object.assign(query, { cursor: next_cursor ?? last_seq, last: undefined, created_at })
     }
     /** @param {string} [named] */
-    const onOpen = async named => {
-      query.created_at =
-        named ?? (await this.#getLife({ createdAt: query.created_at, signal })).created_at
-    }
+    const onOpen = named => void (query.created_at = requireLife(named, `GET ${path}`))
     const stream = this._connection.listen(path, {
       query,
       signal,
@@ -429,7 +416,7 @@ export async function create(client, connection, { id, fork, signal, ...about } 
   checkOwners(about)
   const session = client.session(id === undefined ? `ses_${randomId()}` : id)
   // A fork shares events only under an id that the server chooses, and the key makes a retry find
-  // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
+  // that fork.
   const shared = id === undefined &&
     fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
   const body = { id: session.id, fork, ...snake(about), ...shared }
@@ -448,6 +435,17 @@ export async function create(client, connection, { id, fork, signal, ...about } 
     for (; made.last_seq < seq; made = await session.get({ signal })) await pause(200, signal)
     return session
   }
+}
+
+/**
+ * Without its session's `created_at`, a reader could continue in a later session with the same id.
+ * @param {string | undefined} named by the response @param {string} request
+ */
+function requireLife(named, request) {
+  if (named) return named
+  const message =
+    "The response lacks the header starcite-created-at: a proxy must pass it on, and expose it to pages"
+  throw new StarciteError("no_answer", message, request, { status: 200 })
 }
 
 /**

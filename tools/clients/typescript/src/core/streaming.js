@@ -16,8 +16,6 @@ const EVIDENCE_MS = 1000
 
 /** What is known about uploads to one list of URLs through one `fetch`. @internal */
 export class Streaming {
-  /** Whether the server lets an upload continue a producer's numbers. Version 0.4.0 does not. */
-  continuesProducers = false
   #worksUntil = 0
   #probeDueAt = 0
   #failures = 0
@@ -52,7 +50,7 @@ export class Streaming {
    * @param {number} sentMs how long the client streamed @param {number} [receivedMs] the response's `streamed_ms`
    */
   note(sentMs, receivedMs) {
-    this.continuesProducers = receivedMs !== undefined
+    // A cluster of 0.7.0 that has not recorded its protocol omits the member.
     if (receivedMs === undefined) return this.revoke()
     if (sentMs < EVIDENCE_MS) return
     if (sentMs / 2 <= receivedMs) this.#confirm()
@@ -65,7 +63,6 @@ export class Streaming {
   }
 
   #confirm() {
-    this.continuesProducers = true
     this.#worksUntil = performance.now() + RESULT_MS
     this.#failures = 0
   }

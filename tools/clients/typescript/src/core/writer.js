@@ -171,24 +171,18 @@ export class Writer {
   /** @param {Waiting} call @param {Upload} upload */
   async #sendUpload(call, upload) {
     const { streaming } = this._connection
-    const { id, seq } = (streaming.continuesProducers && this.#producer) || {
-      id: randomId(),
-      seq: 1,
-    }
+    const { id, seq } = this.#producer ?? { id: randomId(), seq: 1 }
     const query = { run: this.#run, producer_id: id, producer_seq: seq }
     const { response, error } = await this._request("POST", "/append", { query, upload })
       .then(response => ({ response: response ?? {}, error: undefined }))
       .catch(error => ({ response: error.details ?? {}, error }))
     upload.end()
-    // A server of 0.4.0 has taken over the URL. It has counted from 1, and so has stored nothing.
-    const isMiscounted =
-      error?.code === "producer_replay_conflict" && response.producer_seq === undefined && seq !== 1
     // A proxy's 400 or 413 does not say what is stored.
     const hasInvalidPart = isInvalid(error) && error.code !== "no_answer"
-    const stored = isMiscounted ? 0 : (response.events ?? 0)
+    const stored = response.events ?? 0
     const rest = upload.events.slice(stored)
     if (response.stop) this.#isStopping = true
-    if (!error || isMiscounted) {
+    if (!error) {
       streaming.note(
         upload.tries === 1 && !response.stop ? upload.streamedMs : 0,
         response.streamed_ms,
@@ -200,7 +194,7 @@ export class Writer {
     if (rest.length === 0) return call.resolve([])
     // A reader's stop or an invalid part has ended the upload, and a batch takes the rest. With the same producer, a try that
     // arrives late cannot store the rest again.
-    if (!error || isMiscounted || hasInvalidPart) return this.#send([{ ...call, events: rest }])
+    if (!error || hasInvalidPart) return this.#send([{ ...call, events: rest }])
     this.#producer = undefined
     giveUp(call, error)
   }

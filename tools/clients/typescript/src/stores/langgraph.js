@@ -35,7 +35,7 @@ const PUT_ATTEMPTS_MAX = 5
  * LangGraph looks for a checkpoint whenever it enters a subgraph. In a shared session, each such
  * search would read the whole thread. The server deletes a session `ttlSeconds` after its last event.
  *
- * With `compress`, values take less space, and the client of version 0.3.0 cannot read them.
+ * With `compress`, values take less space.
  */
 export class StarciteSaver extends BaseCheckpointSaver {
   #sessions
