@@ -1,6 +1,12 @@
 //! A data directory of each release, with that version's responses (written by
 //! `release/write`). The current server must give the same responses, recognize retries, and accept
-//! new events.
+//! new events. The modules do the same for the other things that releases have stored.
+
+mod archives;
+mod backups;
+mod census;
+mod recovery;
+mod subscriptions;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,19 +20,23 @@ use model::cluster::PROTOCOL_7;
 use serde_json::{Value, json};
 
 use crate::harness::TIMEOUT;
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, NAMES};
 use crate::harness::deletion::AT_ONCE;
 use crate::harness::directory::Directory;
+use crate::harness::http::Request;
 use crate::harness::operator::{metric, run, says};
 use crate::harness::server::{Server, free_port};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
 
 const SESSIONS: usize = 6;
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storage/release");
+/// The settings of `write-chats`.
+const ONE_SHARD: [(&str, &str); 2] = [("STARCITE_SHARDS", "1"), ("STARCITE_CORES", "1")];
 
 fn unpack(version: &str) -> Arc<Directory> {
     let directory = Arc::new(Directory::for_server());
-    let archive = format!("{}/tests/storage/release/{version}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let archive = format!("{FOLDER}/{version}.tar.gz");
     let mut tar = Command::new("tar");
     tar.args(["--no-same-owner", "-xzf", &archive, "-C"]).arg(directory.path());
     assert!(tar.status().expect("there is a tar").success(), "{archive} can be unpacked");
@@ -56,19 +66,58 @@ fn numbered(list: &Value) -> Vec<Value> {
     sessions.filter(is_numbered).cloned().collect()
 }
 
+/// Parses JSON, and renames the member that a `Value` would take for serde's own.
+fn parse(text: &str) -> Value {
+    let text = text.replace("serde_json::private", "reserved");
+    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error} in {text}"))
+}
+
+/// A read and the older server's response.
+struct Answer {
+    target: String,
+    status: u16,
+    body: String,
+}
+
+impl Answer {
+    fn all_in(directory: &Path) -> Vec<Answer> {
+        let answer = |line: &str| {
+            let cells: Vec<&str> = line.split('\t').collect();
+            let [body, status, target] = cells[..] else { panic!("three cells: {line}") };
+            let status = status.parse().expect("a status is a number");
+            Answer { target: target.to_owned(), status, body: body.to_owned() }
+        };
+        let lines = fs::read_to_string(directory.join("answers/features")).unwrap_or_default();
+        lines.lines().map(answer).collect()
+    }
+
+    /// Repeats the read, and returns the body.
+    fn repeat(&self, server: &Server) -> String {
+        let response = server.api().call_retrying(&Request::get(&self.target));
+        assert_eq!(response.status, self.status, "{}: {response:?}", self.target);
+        response.text()
+    }
+
+    fn check(&self, server: &Server) {
+        assert_eq!(parse(&self.repeat(server)), parse(&self.body), "{}", self.target);
+    }
+}
+
 /// Repeats the reads of contexts, runs, forks, deleted sessions and streams; returns their number.
 fn check_features(server: &Server) -> usize {
-    let answers = fs::read_to_string(server.directory().join("answers/features"));
-    let answers = answers.unwrap_or_default();
-    for line in answers.lines() {
-        let cells: Vec<&str> = line.split('\t').collect();
-        let [body, status, target] = cells[..] else { panic!("three cells: {line}") };
-        let response = server.api().get(target);
-        assert_eq!(response.status.to_string(), status, "{target}: {response:?}");
-        let json = |text: &str| serde_json::from_str::<Value>(text).expect("a response is JSON");
-        assert_eq!(json(&response.text()), json(body), "{target}");
+    let answers = Answer::all_in(server.directory());
+    answers.iter().for_each(|answer| answer.check(server));
+    answers.len()
+}
+
+/// Repeats the appends of `write-chats` that have a key or a producer.
+fn repeat_chats(server: &Server) {
+    let api = server.api();
+    for id in ["early", "late"] {
+        let events = api.events(id);
+        assert_eq!(events.len(), 2, "{id}");
+        events.iter().for_each(|event| repeat(&api, id, event));
     }
-    answers.lines().count()
 }
 
 /// Compares everything with the responses of the older server, followed by the events `more`.
@@ -186,6 +235,33 @@ fn a_data_directory_of_the_eighth_release_is_complete_and_usable() {
     is_complete_and_usable("0.7.0", 36);
 }
 
+/// Opens a directory of `write-chats`, before and after today's first checkpoint.
+fn chats_are_complete_and_usable(name: &str, reads: usize) -> Server {
+    let mut server = unpacked(name);
+    server.add_environment(&ONE_SHARD);
+    server.add_environment(&[AT_ONCE]);
+    server.run();
+    assert_eq!(check_features(&server), reads);
+    server.api().flush();
+    server.kill();
+    server.run();
+    assert_eq!(check_features(&server), reads);
+    repeat_chats(&server);
+    server
+}
+
+#[test]
+fn a_doubled_node_of_the_third_release_is_complete_and_usable() {
+    let server = chats_are_complete_and_usable("0.2.0-doubled", 37);
+    says(&server, &["ops", "groups", "double"], "groups=64");
+    check_features(&server);
+}
+
+#[test]
+fn a_node_that_had_no_room_for_tables_is_complete_and_usable() {
+    chats_are_complete_and_usable("0.7.0-small-disk", 47);
+}
+
 #[test]
 #[ignore = "needs the last release"]
 fn a_single_node_returns_to_the_last_release() {
@@ -217,12 +293,16 @@ fn a_single_node_returns_to_the_last_release() {
 }
 
 fn unpacked_cluster(version: &str) -> Cluster {
-    let directory = unpack(&format!("{version}-cluster"));
+    cluster_in(&unpack(&format!("{version}-cluster")), 3)
+}
+
+/// So many stopped nodes, each on the directory with its name.
+fn cluster_in(directory: &Arc<Directory>, count: usize) -> Cluster {
     let node = |name: &str| {
-        let server = Server::stopped(Arc::clone(&directory), directory.path().join(name));
+        let server = Server::stopped(Arc::clone(directory), directory.path().join(name));
         (name.to_owned(), ([127, 0, 0, 1], free_port()).into(), server)
     };
-    Cluster::of(["a", "b", "c"].map(node).into())
+    Cluster::of(NAMES.into_iter().take(count).map(node).collect())
 }
 
 /// Whether the newest protocol that a node has seen recorded is this one.
@@ -266,6 +346,24 @@ fn a_stopped_cluster_of_the_seventh_release_is_complete_and_usable() {
 #[test]
 fn a_stopped_cluster_of_the_eighth_release_is_complete_and_usable() {
     cluster_is_complete_and_usable("0.7.0");
+}
+
+#[test]
+fn a_stopped_cluster_whose_router_prevented_the_record_is_complete_and_usable() {
+    let mut cluster = cluster_in(&unpack("0.7.0-unrecorded-cluster"), 4);
+    for node in &mut cluster.nodes {
+        assert!(!has_recorded(node, PROTOCOL_7));
+        node.add_environment(&[("STARCITE_WRITE_NODE_IDS", "a,b,c")]);
+    }
+    (0..3).for_each(|node| cluster.spawn(node));
+    cluster.await_ready();
+    let sessions = cluster.sessions(4);
+    cluster.append(&sessions, 1);
+    cluster.restart(3);
+    cluster.check(&sessions, 1);
+    for node in &cluster.nodes {
+        assert_eq!(check_features(node), 16);
+    }
 }
 
 #[test]
