@@ -2,7 +2,6 @@
 
 use services::TempDir;
 
-mod allocator;
 mod enter;
 mod log;
 mod pinning;
