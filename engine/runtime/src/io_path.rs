@@ -11,18 +11,15 @@ use std::{fmt, io};
 use io_uring::{IoUring, Probe, opcode};
 use model::config::{IO, IoSetting};
 use rustix::io::Errno;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::direct;
 use crate::enter::enter;
-use crate::reactor::socket_ring::{self, SocketRing};
+use crate::locked_memory::{self, Reservation};
+use crate::reactor::socket_ring::SocketRing;
+use crate::ring::Ring;
+use crate::{direct, rt};
 
 /// glommio refuses to start below this limit on locked memory, even as root.
 const LOCKED_BYTES_MIN: u64 = 512 * 1024;
-/// glommio's three rings with 64 KiB of buffers each.
-const LOCKED_BYTES_PER_CORE: u64 = 256 * 1024;
-/// The ring of a log.
-const LOCKED_BYTES_PER_SHARD: u64 = 16 * 1024;
 
 static CHOSEN: OnceLock<IoPath> = OnceLock::new();
 /// Why sockets use epoll although the log uses io_uring.
@@ -83,17 +80,23 @@ pub fn sockets_obstacle() -> Option<&'static str> {
 
 /// Creates the ring for the sockets of the calling thread, if the machine allows it.
 pub(crate) fn socket_ring() -> Option<SocketRing> {
+    if sockets_obstacle().is_some() {
+        return None;
+    }
+
     let refused = |error: &io::Error| {
         tracing::warn!(%error, "a core cannot create its io_uring: its sockets use epoll");
-        note_sockets_obstacle(error);
+        record_sockets_obstacle(error, &"another process has taken the locked memory");
     };
-    sockets_obstacle().is_none().then(SocketRing::new)?.inspect_err(refused).ok()
+    locked_memory::release(SocketRing::locked_bytes());
+    SocketRing::new().inspect_err(refused).ok()
 }
 
-fn note_sockets_obstacle(error: &io::Error) {
+/// `shortage` explains the error if it is a lack of locked memory.
+fn record_sockets_obstacle(error: &io::Error, shortage: &dyn fmt::Display) {
     SOCKETS_OBSTACLE.get_or_init(|| match Errno::from_io_error(error) {
         Some(Errno::INVAL) => "a ring for sockets needs Linux 6.1".to_owned(),
-        Some(Errno::NOMEM) => "locked memory is short".to_owned(),
+        Some(Errno::NOMEM) => shortage.to_string(),
         _ => format!("the kernel refuses a ring for sockets: {error}"),
     });
 }
@@ -148,38 +151,39 @@ fn automatic(cores: u32, shards: u32) -> IoPath {
     probe(cores, shards).map_or_else(|obstacle| IoPath::Plain(Some(obstacle)), |()| IoPath::Uring)
 }
 
-/// Tries what the runtime needs of io_uring for a node of this size.
+/// Tries what the runtime needs of io_uring for a node of this size, and reserves the locked memory
+/// of its rings.
 fn probe(cores: u32, shards: u32) -> Result<(), Obstacle> {
-    let limit_bytes = raise_locked_memory();
-    let rings_bytes =
-        u64::from(cores) * LOCKED_BYTES_PER_CORE + u64::from(shards) * LOCKED_BYTES_PER_SHARD;
-    let short =
-        Obstacle::LockedMemory { limit_bytes, needed_bytes: rings_bytes.max(LOCKED_BYTES_MIN) };
-    match try_ring(rings_bytes) {
-        Err(error) if Errno::from_io_error(&error) == Some(Errno::NOMEM) => Err(short),
-        Err(error) => Err(Obstacle::Refused(error.to_string())),
-        Ok(()) if limit_bytes < LOCKED_BYTES_MIN => Err(short),
-        Ok(()) => {
-            // The rings for sockets must not take the memory that later cores and logs need.
-            let all_bytes = rings_bytes + u64::from(cores) * socket_ring::LOCKED_BYTES;
-            if let Err(error) = try_ring(all_bytes).and_then(|()| SocketRing::new()) {
-                note_sockets_obstacle(&error);
-            }
-            Ok(())
-        }
-    }
-}
+    let (cores, shards) = (cores as usize, shards as usize);
+    let required_bytes = cores * rt::locked_bytes() + shards * Ring::locked_bytes();
+    let all_bytes = required_bytes + cores * SocketRing::locked_bytes();
+    let limit_bytes = locked_memory::raise_limit();
+    let needed_bytes = LOCKED_BYTES_MIN.max(all_bytes as u64);
+    let short = Obstacle::LockedMemory { limit_bytes, needed_bytes };
+    let obstacle = |error: io::Error| match Errno::from_io_error(&error) {
+        Some(Errno::NOMEM) => short.clone(),
+        _ => Obstacle::Refused(error.to_string()),
+    };
 
-/// Raises the limit on locked memory as far as it goes, and returns it.
-fn raise_locked_memory() -> u64 {
-    let limit = getrlimit(Resource::Memlock);
-    // If the kernel refuses, the lower limit stays and is reported.
-    let _ = setrlimit(Resource::Memlock, Rlimit { current: limit.maximum, ..limit });
-    getrlimit(Resource::Memlock).current.unwrap_or(u64::MAX)
+    try_ring().map_err(obstacle)?;
+    if limit_bytes < LOCKED_BYTES_MIN {
+        return Err(short);
+    }
+
+    let reservation = match SocketRing::new().and_then(|_| Reservation::new(all_bytes)) {
+        Ok(reservation) => reservation,
+        Err(error) => {
+            let reservation = Reservation::new(required_bytes).map_err(obstacle)?;
+            record_sockets_obstacle(&error, &short);
+            reservation
+        }
+    };
+    reservation.keep();
+    Ok(())
 }
 
 /// Makes all three system calls of io_uring, since a filter may refuse any of them.
-fn try_ring(locked_bytes: u64) -> io::Result<()> {
+fn try_ring() -> io::Result<()> {
     let ring = IoUring::new(1)?;
     let mut operations = Probe::new();
     ring.submitter().register_probe(&mut operations)?;
@@ -187,18 +191,5 @@ fn try_ring(locked_bytes: u64) -> io::Result<()> {
     if !operations.is_supported(opcode::Recv::CODE) {
         return Err(io::ErrorKind::Unsupported.into());
     }
-    enter(|| ring.submit())?;
-    try_lock(&ring, locked_bytes)
-}
-
-/// Locks memory and unlocks it again. Only the kernel knows how much the user's other processes
-/// have locked, and whether the limit applies to this one.
-#[expect(unsafe_code, reason = "the kernel pins memory behind the compiler's back")]
-fn try_lock(ring: &IoUring, bytes: u64) -> io::Result<()> {
-    let mut memory = vec![0_u8; usize::try_from(bytes).map_err(io::Error::other)?];
-    let buffer = libc::iovec { iov_base: memory.as_mut_ptr().cast(), iov_len: memory.len() };
-    // SAFETY: the buffer is valid until it is unregistered, and the ring never gets an operation
-    // that could use it.
-    unsafe { ring.submitter().register_buffers(&[buffer]) }?;
-    ring.submitter().unregister_buffers()
+    enter(|| ring.submit()).map(drop)
 }

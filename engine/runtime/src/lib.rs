@@ -2,7 +2,8 @@
 //! sessions, Raft or other nodes.
 //!
 //! In reading order: [`io_path`] decides whether the process uses io_uring; no other crate depends
-//! on that choice. [`pinning`] chooses the CPUs, and a short [`time_slice`] gets them sooner.
+//! on that choice. `locked_memory` reserves what its rings need. [`pinning`] chooses the CPUs, and
+//! a short [`time_slice`] gets them sooner.
 //! [`rt`] is the interface for tasks, `run_queue` runs the tasks of a core, and `timers` and the
 //! [`reactor`] wake them. `sockets` register with the reactor. A [`channel`] connects two cores.
 //! [`log_writer`] waits for the batches that [`log_io`] writes through a `ring` or a `log_thread`.
@@ -16,6 +17,7 @@ pub mod direct;
 mod enter;
 pub mod fatal;
 pub mod io_path;
+mod locked_memory;
 pub mod log_io;
 mod log_thread;
 pub mod log_writer;

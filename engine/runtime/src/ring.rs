@@ -28,7 +28,7 @@ use model::aligned::AlignedBuffer;
 
 use crate::enter::enter;
 use crate::log_io::{LogError, SyncStrategy};
-use crate::pinning;
+use crate::{locked_memory, pinning};
 
 /// Entries of the ring: a batch takes two.
 const ENTRIES: u32 = 2;
@@ -70,7 +70,15 @@ impl fmt::Debug for Ring {
 }
 
 impl Ring {
+    /// The locked memory of a log. It counts two rings, since the kernel may not yet have freed the
+    /// one with which the start has checked the disk.
+    pub(crate) fn locked_bytes() -> usize {
+        2 * locked_memory::of_queues(&[4096, 4096])
+    }
+
     pub(crate) fn new(strategy: SyncStrategy) -> io::Result<Ring> {
+        // All executors have started before the first log.
+        locked_memory::release_all();
         let ring = quiet(ENTRIES)?;
         pinning::unpin_workers(&ring);
         Ok(Ring { ring, strategy, batch: 0, flight: None, results_due: 0 })
@@ -204,10 +212,8 @@ impl Flight {
 
 /// Readable when a completion waits.
 impl AsFd for Ring {
-    #[expect(unsafe_code, reason = "the library lends no descriptor")]
     fn as_fd(&self) -> BorrowedFd<'_> {
-        // SAFETY: the ring keeps its descriptor open for as long as it is borrowed.
-        unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) }
+        self.ring.as_fd()
     }
 }
 

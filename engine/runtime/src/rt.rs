@@ -23,14 +23,16 @@ pub use crate::sockets::{
 
 use crate::io_path::{self, IoPath};
 use crate::reactor::{Reactor, Registration};
-use crate::{pinning, run_queue};
+use crate::{locked_memory, pinning, run_queue};
 
 /// After this time glommio interrupts its queue. It should never happen, since glommio may then
 /// fall asleep (see `run_queue`).
 const PREEMPT: Duration = Duration::from_hours(1);
-/// Memory that glommio locks for reads and writes of its own, three times: there are none, and this
-/// is the least it takes.
+/// Memory that glommio tries to lock for reads and writes of its own, three times: there are none,
+/// and this is the least it takes.
 const IO_MEMORY_BYTES: usize = 64 * 1024;
+/// The entries of each of glommio's rings, which stay idle. Each queue then fits in one page.
+const RING_DEPTH: usize = 32;
 
 /// Spawns a task on this core, which runs to its end.
 pub fn spawn_local<F>(future: F)
@@ -180,8 +182,15 @@ impl ExecutorSettings {
                     .blocking_thread_pool_placement(helper)
             }
         };
-        Ok(builder.name(&self.name).io_memory(IO_MEMORY_BYTES).spin_before_park(Duration::ZERO))
+        let builder = builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH);
+        Ok(builder.name(&self.name).spin_before_park(Duration::ZERO))
     }
+}
+
+/// The locked memory without which an executor of glommio cannot start. It has three rings, and
+/// probes the kernel with a fourth. Each has two queues.
+pub(crate) fn locked_bytes() -> usize {
+    4 * locked_memory::of_queues(&[4096, 4096])
 }
 
 /// Why an executor could not start or run to its end.
@@ -255,6 +264,7 @@ impl<T: Send + 'static> ExecutorHandle<T> {
         F: Future<Output = T> + 'static,
     {
         let builder = settings.builder()?.preempt_timer(preempt);
+        locked_memory::release(locked_bytes());
         let thread =
             builder.spawn(move || async { run_queue::run(io_path::socket_ring(), main) })?;
         Ok(ExecutorHandle(Thread::Glommio(thread)))

@@ -15,6 +15,8 @@ pub(super) const GROUP: u16 = 0;
 const BUFFERS: u16 = 512;
 /// An append with its token fits.
 const BUFFER_BYTES: u16 = 2048;
+/// The kernel locks the queue, but not the buffers.
+pub(super) const QUEUE_BYTES: usize = BUFFERS as usize * size_of::<BufRingEntry>();
 
 #[repr(C)]
 struct Shared {

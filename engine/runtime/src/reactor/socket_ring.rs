@@ -26,11 +26,10 @@ use model::error::Fatal;
 
 use crate::enter::enter;
 use crate::fatal::fatal;
-use crate::reactor::buffers::{Buffers, GROUP};
+use crate::locked_memory;
+use crate::reactor::buffers::{self, Buffers, GROUP};
 use crate::reactor::source::{Operation, Source, Sources};
 
-/// The locked memory of the two queues and of the queue of buffers, rounded up.
-pub(crate) const LOCKED_BYTES: u64 = 96 * 1024;
 const SUBMISSIONS: u32 = 256;
 /// The kernel keeps further completions in a list.
 const COMPLETIONS: u32 = 2048;
@@ -67,6 +66,18 @@ pub(crate) struct SocketRing {
 }
 
 impl SocketRing {
+    /// The locked memory of the two queues and of the queue of buffers.
+    pub(crate) fn locked_bytes() -> usize {
+        /// The queue of completions begins with both heads and tails, and ends with an index for
+        /// each submission.
+        const OTHER_BYTES: usize = 4096;
+        locked_memory::of_queues(&[
+            SUBMISSIONS as usize * size_of::<squeue::Entry>(),
+            COMPLETIONS as usize * size_of::<cqueue::Entry>() + OTHER_BYTES,
+            buffers::QUEUE_BYTES,
+        ])
+    }
+
     /// Creates a ring that only the calling thread can use.
     ///
     /// # Errors

@@ -78,6 +78,36 @@ fn a_server_starts_with_little_locked_memory() {
 }
 
 #[test]
+#[ignore = "needs root"]
+fn idle_rings_do_not_take_the_locked_memory_that_the_others_need() {
+    let only_log = "io: io_uring for the log and epoll for sockets, because io_uring needs \
+        1504 KiB of locked memory, and the user's processes share 1024 KiB;";
+    // The limit does not bind root, and all processes of a user share it.
+    let unused_users = 40_000 + std::process::id() % 10_000 * 2..;
+    let cases = [("32", 8192, "io: io_uring;"), ("16", 1024, only_log)];
+    for ((cores, limit_kib, expected), user) in cases.into_iter().zip(unused_users) {
+        let mut server = Server::unstarted();
+        server.set_environment(&[
+            ("STARCITE_CORES", cores),
+            ("STARCITE_SHARDS", "2"),
+            ("STARCITE_PIN", "off"),
+        ]);
+        std::os::unix::fs::chown(server.directory(), Some(user), None).expect("root may");
+        let mut limited = Command::new("prlimit");
+        limited.arg(format!("--memlock={}", limit_kib * 1024));
+        limited.args(["setpriv", "--reuid", &user.to_string()]);
+        // The user may have no right to the directories above the binary.
+        limited.args(["--inh-caps=+dac_override", "--ambient-caps=+dac_override"]);
+        server.spawn_within(limited);
+        server.await_ready();
+
+        server.api().append_numbered(&server.api().session("rings"), "p", 1, 3);
+        let status = run(&server, &["status"]).1;
+        assert!(status.contains(expected), "{status}");
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn black_box_tests_pass_where_only_the_log_has_a_ring() {
     let tests =
