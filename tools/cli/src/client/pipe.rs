@@ -14,8 +14,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 use crate::base::failure::Failure;
-use crate::client::remote::{Server, ServerReply, escape};
-use crate::client::tail::{read_response, send_head};
+use crate::client::remote::{Server, ServerReply, escape, read_response, send_head};
 
 pub(crate) use content::{Content, Format};
 pub(crate) use retries::Retries;

@@ -1,37 +1,38 @@
 //! Clients of a running server: creating sessions, appending events.
 
 mod append;
+mod connection;
 mod payloads;
 mod proxy;
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::env;
 use std::time::Duration;
+use std::{env, io};
 
 use clap::Args;
 use model::config::{TOKEN, URL};
 use model::error::{Code, Fatal};
 use model::ids::Micros;
-use model::json::Json;
 use model::json::too_deep;
+use model::json::{Json, JsonBuf};
 use model::limits::JSON_DEPTH_MAX;
 use net::ClientTls;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
-use serde_json::value::RawValue;
 use ureq::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use ureq::http::uri::Authority;
 use ureq::http::{HeaderValue, Response};
-use ureq::{Agent, Body, BodyReader, Proxy, ProxyProtocol, RequestBuilder};
+use ureq::{Agent, Body, Proxy, ProxyProtocol, RequestBuilder};
 
 use crate::base::failure::Failure;
 use crate::base::{output, tls};
 
 pub(crate) use append::Append;
-pub(crate) use proxy::pass_on;
+pub(crate) use connection::{into_io, reach_server, read_response, send_head};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+/// The server sends a ping every half minute; after twice that and a bit it is gone.
+pub(crate) const SILENCE: Duration = Duration::from_secs(70);
 
 const URL_DEFAULT: &str = "http://127.0.0.1:4000";
 
@@ -160,8 +161,7 @@ impl ServerReply {
 
     /// When the session in the body was created.
     pub(crate) fn created_at(&self) -> Option<Micros> {
-        let members: BTreeMap<&str, &RawValue> = serde_json::from_str(&self.text).ok()?;
-        members.get("created_at")?.get().trim_matches('"').parse().ok()
+        Json::parse(&self.text).ok()?.get("created_at")?.as_str()?.parse().ok()
     }
 
     /// Whether the server asks the worker of a run to stop.
@@ -244,22 +244,24 @@ impl Client {
         self.reply(self.signed(self.agent.delete(url)).call())
     }
 
-    /// Begins a stream of server-sent events, which may last.
-    pub(crate) fn follow(&self, url: &str) -> Result<BodyReader<'static>, Failure> {
-        let request = self.agent.get(url).config().timeout_global(None).build();
-        let response = self.signed(request.header(ACCEPT, "text/event-stream")).call();
-        Ok(response.map_err(|error| self.unreachable(&error))?.into_body().into_reader())
+    /// Requests a stream of server-sent events, after the event with the id `last`. It may last for
+    /// as long as the server is not silent.
+    pub(crate) fn follow(&self, url: &str, last: Option<u64>) -> io::Result<Response<Body>> {
+        let config = self.agent.get(url).config().timeout_global(None);
+        let config = config.timeout_connect(Some(TIMEOUT)).timeout_recv_response(Some(TIMEOUT));
+        let config = config.timeout_per_write(Some(TIMEOUT)).timeout_per_read(Some(SILENCE));
+        let mut request = config.build().header(ACCEPT, "text/event-stream");
+        if let Some(id) = last {
+            request = request.header("last-event-id", id);
+        }
+        self.signed(request).call().map_err(ureq::Error::into_io)
     }
 
     fn reply(&self, sent: Result<Response<Body>, ureq::Error>) -> Result<ServerReply, Failure> {
-        let failure = |error| self.unreachable(&error);
+        let failure = |error| Failure::failed(format!("no response from {}: {error}", self.url));
         let mut response = sent.map_err(failure)?;
         let text = response.body_mut().read_to_string().map_err(failure)?;
         Ok(ServerReply { status: response.status().as_u16(), text })
-    }
-
-    fn unreachable(&self, error: &ureq::Error) -> Failure {
-        Failure::failed(format!("no response from {}: {error}", self.url))
     }
 
     fn signed<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
@@ -281,7 +283,7 @@ pub(crate) struct Create {
     title: Option<String>,
     /// The session's metadata, a JSON object.
     #[arg(long, value_name = "JSON", default_value = "{}", value_parser = object)]
-    metadata: Box<RawValue>,
+    metadata: JsonBuf,
     #[command(flatten)]
     #[serde(skip)]
     server: Server,
@@ -301,10 +303,9 @@ impl Create {
 ///
 /// # Errors
 /// If a server would refuse it.
-fn object(text: &str) -> Result<Box<RawValue>, String> {
-    let value: Box<RawValue> =
-        serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
-    if !value.get().starts_with('{') {
+fn object(text: &str) -> Result<JsonBuf, String> {
+    let value = JsonBuf::parse(text).map_err(|error| format!("it is not JSON: {error}"))?;
+    if !value.as_json().is_object() {
         return Err("it must be a JSON object".to_owned());
     }
     if too_deep(text.as_bytes()) {

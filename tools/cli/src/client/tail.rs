@@ -6,32 +6,29 @@
 
 mod stream;
 
-use std::collections::BTreeMap;
-use std::io::{self, Write};
-use std::net::{TcpStream, ToSocketAddrs};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use clap::Args;
 use model::api::GapReason;
 use model::error::Code;
 use model::ids::Micros;
+use model::json::Json;
 use net::ClientStream;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use tungstenite::client::IntoClientRequest;
 use tungstenite::http::header::AUTHORIZATION;
 use tungstenite::{HandshakeError, Message, WebSocket};
-use ureq::http::uri::Authority;
+use ureq::http::StatusCode;
 
 use crate::base::failure::Failure;
 use crate::base::output;
-use crate::client::remote::{Client, Server, ServerReply, TIMEOUT, authorization, escape, pass_on};
+use crate::client::remote::{
+    Client, SILENCE, Server, ServerReply, authorization, escape, into_io, reach_server,
+};
 
-pub(crate) use stream::{Block, EventStream, Unopened, read_response};
+pub(crate) use stream::{Block, EventStream, Unopened};
 
-/// The server sends a ping every half minute; after twice that and a bit it is gone.
-const SILENCE: Duration = Duration::from_secs(70);
 /// The first pause before a reconnect; it doubles up to the longest.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
@@ -102,7 +99,7 @@ enum Connection {
     /// All of them, whole.
     Raw(Box<Socket>),
     /// Those that are shown.
-    Stream(EventStream<ClientStream>),
+    Stream(EventStream),
     /// The session is closed, and has no event after the cursor.
     Over,
 }
@@ -161,12 +158,12 @@ impl Tail {
     fn follow_run(&self) -> Result<(), Failure> {
         let host = self.server.authority()?;
         let view = (self.view() + &self.life()).replacen('&', "?", 1);
-        let session = escape(&self.session);
-        let target = format!("/v1/sessions/{session}/runs/current/stream{view}");
+        let url =
+            self.server.v1(&["sessions", &self.session, "runs", "current", "stream"])? + &view;
         let mut last = None;
         let mut wait = BACKOFF_MIN;
         loop {
-            match open_stream(&self.server, &target, last) {
+            match open_stream(&self.server, &url, last) {
                 Ok(mut stream) => loop {
                     match stream.next() {
                         Ok(Some(block)) => {
@@ -263,7 +260,7 @@ impl Tail {
             let page = self.get(&["events"], &format!("{place}{view}{}", self.life()))?;
             let page: Page<'_> = serde_json::from_str(&page).map_err(unclear)?;
             if let (None, Some(event)) = (last, page.events.last()) {
-                last = number(event.get(), "seq")?;
+                last = number(event.text(), "seq")?;
             }
             missing = missing.saturating_sub(page.events.len());
             match page.previous_cursor {
@@ -280,15 +277,16 @@ impl Tail {
     fn connect(&self, cursor: u64, retry: bool) -> Result<Result<Connection, String>, Failure> {
         let (host, session) = (self.server.authority()?, escape(&self.session));
 
-        let target = format!("/v1/sessions/{session}/tail?cursor={cursor}{}", self.life());
+        let query = format!("?cursor={cursor}{}", self.life());
         let view = self.view();
         let opened = if view.is_empty() && !self.payload {
-            let url = format!("ws://{host}{target}&batch_size={BATCH}");
+            let url = format!("ws://{host}/v1/sessions/{session}/tail{query}&batch_size={BATCH}");
             open(&self.server, &url)
         } else {
             let payload = if self.payload { "&view=payload" } else { "" };
-            let target = format!("{target}{view}{payload}");
-            open_stream(&self.server, &target, None).map(Connection::Stream)
+            let url = self.server.v1(&["sessions", &self.session, "tail"])?;
+            let url = format!("{url}{query}{view}{payload}");
+            open_stream(&self.server, &url, None).map(Connection::Stream)
         };
         match opened {
             Ok(connection) => Ok(Ok(connection)),
@@ -310,7 +308,7 @@ impl Tail {
 #[derive(Debug, Deserialize)]
 struct Page<'a> {
     #[serde(borrow)]
-    events: Vec<&'a RawValue>,
+    events: Vec<Json<'a>>,
     previous_cursor: Option<u64>,
 }
 
@@ -318,7 +316,7 @@ struct Page<'a> {
 /// WebSocket's library.
 fn open(server: &Server, url: &str) -> Result<Connection, Unopened> {
     let mut request = url.into_client_request().map_err(unopened)?;
-    let authorization = authorization().map_err(other)?;
+    let authorization = authorization().map_err(into_io)?;
     request.headers_mut().extend(authorization.map(|value| (AUTHORIZATION, value)));
     let stream = reach_server(server)?;
     let (socket, _) = tungstenite::client(request, stream).map_err(|error| match error {
@@ -341,31 +339,16 @@ fn unopened(error: tungstenite::Error) -> Unopened {
     }
 }
 
-/// The same for server-sent events.
-fn open_stream(
-    server: &Server,
-    target: &str,
-    last: Option<u64>,
-) -> Result<EventStream<ClientStream>, Unopened> {
-    let last = last.map(|id| format!("last-event-id: {id}\r\n")).unwrap_or_default();
-    let head = format!("GET {target} HTTP/1.1\r\naccept: text/event-stream\r\n{last}");
-    let stream = EventStream::read_head(send_head(server, &head)?)?;
-    stream.socket().set_read_timeout(Some(SILENCE))?;
-    Ok(stream)
-}
-
-/// Begins a request on a new connection. `start` has the request line and the caller's headers.
-pub(crate) fn send_head(server: &Server, start: &str) -> io::Result<ClientStream> {
-    let host = server.authority().map_err(other)?;
-    let mut head = format!("{start}host: {host}\r\nconnection: close\r\n").into_bytes();
-    if let Some(value) = authorization().map_err(other)? {
-        head.extend([b"authorization: ", value.as_bytes(), b"\r\n"].concat());
+/// Opens a stream of server-sent events, after the event with the id `last`.
+fn open_stream(server: &Server, url: &str, last: Option<u64>) -> Result<EventStream, Unopened> {
+    let client = Client::new(server).map_err(into_io)?;
+    let (head, mut body) = client.follow(url, last)?.into_parts();
+    if head.status != StatusCode::OK {
+        let text = body.read_to_vec().map_err(ureq::Error::into_io)?;
+        let text = String::from_utf8_lossy(&text).into_owned();
+        return Err(Unopened::Refused(head.status.as_u16(), text));
     }
-    head.extend_from_slice(b"\r\n");
-    let mut stream = reach_server(server)?;
-    stream.write_all(&head)?;
-    stream.flush()?;
-    Ok(stream)
+    Ok(EventStream::new(body.into_reader()))
 }
 
 fn back_off(wait: &mut Duration) {
@@ -373,51 +356,12 @@ fn back_off(wait: &mut Duration) {
     *wait = BACKOFF_MAX.min(*wait * 2);
 }
 
-/// A failure within a connection.
-fn other(failure: Failure) -> io::Error {
-    io::Error::other(failure.to_string())
-}
-
-/// Connects to the server that a command names, through the proxy if there is one.
-fn reach_server(server: &Server) -> io::Result<ClientStream> {
-    let address: Authority =
-        server.authority().map_err(other)?.parse().map_err(io::Error::other)?;
-    let (proxy, tls) = (server.proxy().map_err(other)?, server.tls().map_err(other)?);
-    let host = address.host();
-    let port = address.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let (next_host, next_port) =
-        proxy.as_ref().map_or((host, port), |proxy| (proxy.host(), proxy.port()));
-    let stream = connect(next_host, next_port)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    let stream = match proxy {
-        Some(proxy) => pass_on(stream, &proxy, host, port)?,
-        None => stream,
-    };
-    Ok(match tls {
-        Some(tls) => ClientStream::Tls(Box::new(tls.agree(host, stream)?)),
-        None => ClientStream::Plain(stream),
-    })
-}
-
-/// Connects to the first of a host's addresses that accepts.
-fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let mut outcome = Err(io::ErrorKind::AddrNotAvailable.into());
-    for address in (host, port).to_socket_addrs()? {
-        outcome = TcpStream::connect_timeout(&address, TIMEOUT);
-        if outcome.is_ok() {
-            break;
-        }
-    }
-    outcome
-}
-
 /// A number among the members of an object. Other members are skipped: clients choose their names
 /// inside an event.
 fn number(object: &str, name: &str) -> Result<Option<u64>, Failure> {
-    let members: BTreeMap<String, &RawValue> = serde_json::from_str(object).map_err(unclear)?;
-    Ok(members.get(name).and_then(|value| value.get().parse().ok()))
+    let object = Json::parse(object).map_err(unclear)?;
+    let members = object.as_object().ok_or_else(|| unclear("it is not an object"))?;
+    Ok(members.get(name).and_then(|value| value.as_u64()))
 }
 
 /// Prints each event once.
@@ -457,7 +401,7 @@ impl Printer {
                 }
                 // The library answers pings.
                 Ok(_) => continue,
-                Err(tungstenite::Error::Io(error)) => return Ok(lost(&error)),
+                Err(tungstenite::Error::Io(error)) => return Ok(lost(error)),
                 Err(error) => return Ok(Ended::Lost(error.to_string())),
             };
             if self.frame(text.as_str(), &mut |line| output::line(line))? {
@@ -471,13 +415,13 @@ impl Printer {
         Failure::failed(format!("no event of the session follows cursor {cursor}: {why}"))
     }
 
-    fn drain_stream(&mut self, stream: &mut EventStream<ClientStream>) -> Result<Ended, Failure> {
+    fn drain_stream(&mut self, stream: &mut EventStream) -> Result<Ended, Failure> {
         let mut why = None;
         loop {
             let block = match stream.next() {
                 Ok(Some(block)) => block,
                 Ok(None) => return Ok(why.map_or(Ended::Over, Ended::Lost)),
-                Err(error) => return Ok(lost(&error)),
+                Err(error) => return Ok(lost(error)),
             };
             if self.block(&block, &mut |line| output::line(line))? {
                 return Ok(Ended::Done);
@@ -524,13 +468,9 @@ impl Printer {
         text: &str,
         show: &mut impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<bool, Failure> {
-        let events: Vec<&RawValue> = if text.trim_start().starts_with('[') {
-            serde_json::from_str(text).map_err(unclear)?
-        } else {
-            vec![serde_json::from_str(text).map_err(unclear)?]
-        };
-        for event in events {
-            self.event(event.get(), show)?;
+        let json = Json::parse(text).map_err(unclear)?;
+        for event in json.as_array().unwrap_or_else(|| vec![json]) {
+            self.event(event.text(), show)?;
             if self.done() {
                 return Ok(true);
             }
@@ -564,13 +504,15 @@ impl Printer {
 }
 
 /// Why a connection that was open is no more.
-fn lost(error: &io::Error) -> Ended {
-    Ended::Lost(match error.kind() {
-        io::ErrorKind::WouldBlock => format!("no data for {} s", SILENCE.as_secs()),
-        _ => error.to_string(),
-    })
+fn lost(error: io::Error) -> Ended {
+    let is_silent = error.kind() == io::ErrorKind::WouldBlock;
+    let error = ureq::Error::from(error);
+    if is_silent || matches!(error, ureq::Error::Timeout(_)) {
+        return Ended::Lost(format!("no data for {} s", SILENCE.as_secs()));
+    }
+    Ended::Lost(error.into_io().to_string())
 }
 
-fn unclear(error: serde_json::Error) -> Failure {
+fn unclear(error: impl std::fmt::Display) -> Failure {
     Failure::failed(format!("cannot read what the server sent: {error}"))
 }

@@ -60,13 +60,14 @@ impl Agent {
     /// Follows the activity of all sessions, and answers where a person has written.
     fn listen(self: &Arc<Agent>) -> Result<(), Failure> {
         let url = self.server.v1(&["changes"])?;
-        let changes = self.client.follow(&url)?;
+        let changes = self.client.follow(&url, None);
+        let changes = changes.map_err(|error| Failure::failed(format!("{url}: {error}")))?;
         // What was written before is answered too.
         let waiting = self.get(&["sessions"], "?metadata.app=chat&limit=100")?;
         for session in parsed(&waiting).member("sessions").as_array().unwrap_or_default() {
             self.look_at(session);
         }
-        for line in BufReader::new(changes).lines() {
+        for line in BufReader::new(changes.into_body().into_reader()).lines() {
             let Ok(line) = line else { break };
             let Some(change) = line.strip_prefix("data:") else { continue };
             let change = parsed(change);

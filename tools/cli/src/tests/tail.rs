@@ -1,4 +1,6 @@
-use crate::client::tail::{Block, EventStream, Printer, Unopened};
+use std::io::Cursor;
+
+use crate::client::tail::{Block, EventStream, Printer};
 
 /// What a tail prints of frames, and whether it has enough.
 fn print(printer: &mut Printer, frames: &[&str]) -> Result<(Vec<String>, bool), String> {
@@ -72,19 +74,13 @@ fn ends_at_the_requested_event() {
     assert!(!printer(0, Some(1), Some(1)).done());
 }
 
-/// The blocks of an answer whose body comes in chunks of so many bytes.
-fn blocks(body: &str, chunk_bytes: usize) -> Vec<Block> {
-    let chunk =
-        |bytes: &[u8]| [format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
-    let chunks: Vec<Vec<u8>> = body.as_bytes().chunks(chunk_bytes).map(chunk).collect();
-    let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
-    let answer = [&head[..], &chunks.concat(), b"0\r\n\r\n"].concat();
-    let mut stream = EventStream::read_head(&answer[..]).expect("a stream");
+fn blocks(body: &str) -> Vec<Block> {
+    let mut stream = EventStream::new(Cursor::new(body.to_owned()));
     std::iter::from_fn(|| stream.next().expect("it can be read")).collect()
 }
 
 #[test]
-fn a_stream_is_read_whatever_its_chunks_are() {
+fn a_stream_is_read_in_blocks() {
     let body = "retry: 1000\nid: 4\n\ndata: {\"a\": \"b: c\"}\nid: 5\n\n: head 9\nid: 9\n\n";
     let block = |id, data: Option<&str>, comment: &str| Block {
         name: String::new(),
@@ -94,13 +90,8 @@ fn a_stream_is_read_whatever_its_chunks_are() {
     };
     let expected =
         [block(4, None, ""), block(5, Some("{\"a\": \"b: c\"}"), ""), block(9, None, "head 9")];
-    for chunk_bytes in [1, 7, body.len()] {
-        assert_eq!(blocks(body, chunk_bytes), expected, "{chunk_bytes}");
-    }
-    let refused = &b"HTTP/1.1 404 Not Found\r\ncontent-length: 2\r\n\r\n{}"[..];
-    let refused = EventStream::read_head(refused).expect_err("it is refused");
-    assert!(matches!(refused, Unopened::Refused(404, text) if text == "{}"));
-    EventStream::read_head(&b"SSH-2.0\r\n"[..]).expect_err("no HTTP");
+    assert_eq!(blocks(body), expected);
+    assert_eq!(blocks(&body.replace('\n', "\r\n")), expected);
 }
 
 #[test]
@@ -113,10 +104,10 @@ fn what_a_stream_does_not_show_moves_the_cursor() {
         Ok(())
     };
     let enough: Vec<bool> =
-        blocks(body, 9).iter().map(|block| printer.block(block, &mut show).unwrap()).collect();
+        blocks(body).iter().map(|block| printer.block(block, &mut show).unwrap()).collect();
     assert_eq!(enough, [false, false, false, true]);
     assert_eq!((&lines[..], printer.cursor), (&["5".to_owned(), "8".to_owned()][..], 8));
-    let gap = blocks("event: cursor_expired\nid: 3\ndata: {}\n\n", 9);
+    let gap = blocks("event: cursor_expired\nid: 3\ndata: {}\n\n");
     let failure = printer.block(&gap[0], &mut |_| Ok(())).unwrap_err();
     assert!(format!("{failure:?}").contains("cursor_expired"), "{failure:?}");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{iter, thread};
 
 use crate::client::pipe::{Format, Pipe, Retries};
-use crate::client::remote::{Server, ServerReply};
+use crate::client::remote::{Server, ServerReply, read_response};
 
 /// Returns the chunks of a request's body, and responds if the body is complete.
 fn receive(mut stream: &TcpStream) -> Vec<u8> {
@@ -92,4 +92,24 @@ fn a_timeout_is_transient_if_it_comes_from_a_proxy() {
         let reply = ServerReply { status, text: text.to_owned() };
         assert_eq!(reply.is_transient(), is_transient, "{reply:?}");
     }
+}
+
+#[test]
+fn a_response_is_read_whatever_its_chunks_are() {
+    let read = |response: &str| {
+        read_response(response.as_bytes()).map(|reply| (reply.status, reply.text)).ok()
+    };
+    let body = "{\"error\":\r\n\"session_closed\"}";
+    let chunk =
+        |bytes: &[u8]| format!("{:x}\r\n{}\r\n", bytes.len(), str::from_utf8(bytes).unwrap());
+    for chunk_bytes in [1, 16, body.len()] {
+        let chunks: String = body.as_bytes().chunks(chunk_bytes).map(chunk).collect();
+        let response =
+            format!("HTTP/1.1 409 X\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}0\r\n\r\n");
+        assert_eq!(read(&response), Some((409, body.to_owned())), "{chunk_bytes}");
+    }
+
+    let whole = "HTTP/1.1 404 Not Found\r\ncontent-length: 2\r\n\r\n{}";
+    assert_eq!(read(whole), Some((404, "{}".to_owned())));
+    assert_eq!(read("SSH-2.0\r\n"), None);
 }

@@ -14,7 +14,7 @@ const ANSWER_BYTES_MAX: usize = 8 * 1024;
 ///
 /// # Errors
 /// If the connection fails, or the proxy refuses.
-pub(crate) fn pass_on(
+pub(super) fn pass_on(
     mut stream: TcpStream,
     proxy: &Proxy,
     host: &str,
