@@ -57,8 +57,8 @@ impl Join {
                 raw_members(value)?.into_iter().rev().find(|(known, _)| is_it(known))?.1
             };
         }
-        let start = offset(payload, value) + 1;
-        value.starts_with('"').then(|| start..start + value.len() - 2)
+        let quoted = payload.substr_range(value).expect("a member is in its payload");
+        value.starts_with('"').then(|| quoted.start + 1..quoted.end - 1)
     }
 
     /// The canonical form of a payload without its text and its ignored members. Anthropic pads
@@ -116,9 +116,4 @@ fn descend<'a>(
     let text = text.and_then(within);
     let ignored: Vec<&Path> = ignored.iter().copied().filter_map(within).collect();
     (text.is_some() || ignored.iter().all(|path| !path.is_empty())).then_some((text, ignored))
-}
-
-/// Where a part of a text begins in it.
-pub(super) fn offset(text: &str, part: &str) -> usize {
-    part.as_ptr() as usize - text.as_ptr() as usize
 }

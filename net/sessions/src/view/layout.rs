@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::join::{Join, offset};
+use super::join::Join;
 use crate::json::JsonFields;
 
 /// Ranges of an event's JSON.
@@ -20,7 +20,7 @@ pub(super) struct Layout {
 impl Layout {
     /// `None` if the event lacks the text.
     pub(super) fn of(join: &Join, event: &str, fields: &JsonFields<'_>) -> Option<Layout> {
-        let range = |value: &str| offset(event, value)..offset(event, value) + value.len();
+        let range = |value| Range::from(event.substr_range(value).expect("it is a member"));
         let payload = range(fields.payload?);
         let text = join.text_in(&event[payload.clone()])?;
         let writer = [fields.kind, fields.actor, fields.producer_id];

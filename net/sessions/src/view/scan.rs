@@ -13,7 +13,7 @@ use model::json::surrogates::begins_with_low;
 use model::limits::{BLOCK_BYTES, PACK_TEXT_BYTES_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX};
 use model::packed::{Block, Damage, Decompressor, Form, Piece, Rows, Stamps};
 
-use super::join::{Join, offset};
+use super::join::Join;
 use super::layout::Layout;
 use super::{End, JOINED_BYTES_MAX, Joint, Selection, Shown, View};
 use crate::json::JsonFields;
@@ -384,9 +384,8 @@ impl Lane {
         let Some(fields) = JsonFields::read(&event) else { return judged };
         let holes = || form.holes().iter().map(|hole| hole.start + 1..hole.end + 1);
         let is_in = |hole: &Range<usize>, member: Option<&str>| {
-            let place =
-                |member: &str| offset(&event, member)..=offset(&event, member) + member.len();
-            member.is_some_and(|member| place(member).contains(&hole.start))
+            let range = member.map(|member| event.substr_range(member).expect("it is a member"));
+            range.is_some_and(|range| (range.start..=range.end).contains(&hole.start))
         };
         let metadata = fields.metadata.filter(|_| view.runs.is_some());
         let decides = |hole: &Range<usize>| is_in(hole, fields.kind) || is_in(hole, metadata);
