@@ -15,7 +15,6 @@ pub fn agents(agent: impl Fn(TlsConfig) -> Agent) -> Vec<Agent> {
     let named = Some(named).filter(|named| !named.is_empty());
     let trusted = named.map(|named| RootCerts::Specific(Arc::new(named)));
     let trusted = trusted.into_iter().chain([RootCerts::WebPki]);
-    // ureq's own provider is AWS-LC, which this program does not contain.
     let provider = crate::provider();
     let config = || TlsConfig::builder().unversioned_rustls_crypto_provider(Arc::clone(&provider));
     trusted.map(|trusted| agent(config().root_certs(trusted).build())).collect()

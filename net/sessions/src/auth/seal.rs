@@ -5,10 +5,10 @@
 //!  prefix | base64 of the claims as JSON | . | base64 of the HMAC-SHA-256 of all that precedes
 //! ```
 
+use aws_lc_rs::{hkdf, hmac};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::config::{AuthMode, TokenSettings};
-use aws_lc_rs::{hkdf, hmac};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -10,8 +10,7 @@ use aws_lc_rs::signature::{
 };
 use serde_json::{Value, json};
 
-/// An RSA key made with openssl, since `ring` generates none. The black-box tests sign tokens with
-/// it, too.
+/// A stored RSA key, since generating one is slow. The black-box tests sign tokens with it, too.
 const RSA: &[u8] = include_bytes!("../../../../../tools/cli/tests/harness/issuer/key-1.der");
 
 #[derive(Debug)]
@@ -36,7 +35,7 @@ impl Pair {
         let random = SystemRandom::new();
         let ecdsa = |algorithm| {
             let pair = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
-            EcdsaKeyPair::from_pkcs8(algorithm, pair.as_ref(), &random).unwrap()
+            EcdsaKeyPair::from_pkcs8(algorithm, pair.as_ref()).unwrap()
         };
         match algorithm {
             "ES256" => Pair::P256(ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING)),
@@ -58,7 +57,7 @@ impl Pair {
         };
         match self {
             Pair::Rsa(pair) => {
-                let public = RsaPublicKeyComponents::<Vec<u8>>::from(pair.public());
+                let public = RsaPublicKeyComponents::<Vec<u8>>::from(pair.public_key());
                 json!({"kty": "RSA", "kid": kid, "n": encode(public.n), "e": encode(public.e)})
             }
             Pair::P256(pair) => point("P-256", pair),
@@ -82,7 +81,7 @@ impl Pair {
                     "PS512" => &RSA_PSS_SHA512,
                     _ => panic!("{algorithm} is none of RSA"),
                 };
-                let mut signature = vec![0; pair.public().modulus_len()];
+                let mut signature = vec![0; pair.public_modulus_len()];
                 pair.sign(padding, &random, message, &mut signature).unwrap();
                 signature
             }
