@@ -1,11 +1,10 @@
 //! Benchmarks of a Starcite server, its log and its disk.
 //!
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
-//! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`footprint`], [`disk`],
-//! [`log`], [`cores`], [`restart`], [`archive`], [`archive_cost`], [`idle_chats`], [`callers`] and
-//! [`upgrade`] are the scenarios, and [`smoke`] runs all but the last four briefly. [`product`]
-//! is the scenario with a chat product's whole traffic. [`survey`] is the command `report`, which
-//! combines several of them.
+//! [`answers`], [`append`], [`tail`], [`topics`], [`chats`], [`footprint`], [`disk`], [`log`],
+//! [`archive`], [`archive_cost`], [`idle_chats`] and [`callers`] are the scenarios, and [`smoke`]
+//! runs all but the last three briefly. [`product`] is the scenario with a chat product's whole
+//! traffic. [`survey`] is the command `report`, which combines several of them.
 //!
 //! [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`], over a
 //! [`client`] for each connection to an [`address`], with the bytes of a [`request`]. [`follow`]
@@ -22,8 +21,8 @@ use clap::CommandFactory;
 use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, archive_cost, callers, chats, cores, create, disk, footprint,
-    idle_chats, log, pipe, product, restart, smoke, tail, topics, upgrade,
+    answers, append, archive, archive_cost, callers, chats, disk, footprint, idle_chats, log,
+    product, smoke, tail, topics,
 };
 
 mod address;
@@ -54,7 +53,7 @@ mod workload;
 
 const STATUS_USAGE: u8 = 2;
 
-/// The server's allocator, which the threads of `cores` share.
+/// The server's allocator, because `log` runs the server's code.
 #[global_allocator]
 static ALLOCATOR: runtime::allocator::Allocator = runtime::allocator::Allocator;
 
@@ -101,17 +100,12 @@ fn one(scenario: &Scenario, common: &Common) -> Result<bool, String> {
         Scenario::Tail(options) => tail::run(options, common),
         Scenario::Topics(options) => topics::run(options, common),
         Scenario::Callers(options) => callers::run(options, common),
-        Scenario::Pipe(options) => pipe::run(options, common),
         Scenario::Chats(options) => chats::run(options, common),
         Scenario::Footprint(options) => footprint::run(options, common),
         Scenario::Disk(options) => disk::run(options, common),
         Scenario::Log(options) => log::run(options, common),
-        Scenario::Cores(options) => cores::run(options, common),
         Scenario::Costs(options) => scenario::costs::run(options, common),
-        Scenario::Create(options) => create::run(options, common),
-        Scenario::Restart(options) => restart::run(options, common),
         Scenario::IdleChats(options) => idle_chats::run(options, common),
-        Scenario::Upgrade(options) => upgrade::run(options, common),
         Scenario::Archive(options) => archive::run(options, common),
         Scenario::ArchiveCost(options) => archive_cost::run(options, common),
     }?;

@@ -99,28 +99,18 @@ pub(crate) enum Scenario {
     Topics(Topics),
     /// Measure a quiet tenant, alone and beside each kind of careless caller.
     Callers(Callers),
-    /// Measure events that are piped in as bodies that go on, beside single appends.
-    Pipe(Pipe),
     /// Measure lists of a user's chats, the end of a long chat, its forks, and deletions.
     Chats(Chats),
     /// Measure the bytes that a token takes, and the reads of a chat with long answers.
     Footprint(Footprint),
     /// Measure the device: one block written and synced at a time.
     Disk(Disk),
-    /// Measure the log; if built with `--features raft-engine`, compare it with that log.
+    /// Measure the write-ahead log without a network, beside the device.
     Log(Log),
-    /// Measure whether shards on several threads slow each other down, without sockets and disks.
-    Cores(Cores),
     /// Count the CPU time, messages and syncs of each operation, on clusters of several sizes.
     Costs(crate::scenario::costs::options::Costs),
-    /// Measure the rate at which sessions are created.
-    Create(Create),
-    /// Measure the time from start to readiness after a kill, and the memory for each idle session.
-    Restart(Restart),
     /// Measure what idle chats cost a node in memory, in writes, at its start and in lists.
     IdleChats(IdleChats),
-    /// Upgrade a cluster with many chats under load, and compare each node's data afterwards.
-    Upgrade(Upgrade),
     /// Measure how an archive affects appends, and how fast a session is read from it. Uses the
     /// archive configured in the environment, as a server does, else a directory.
     Archive(Archive),
@@ -310,7 +300,7 @@ pub(crate) enum Broker {
 pub(crate) struct Where {
     /// A running server, as https://host:port, http://host:port or host:port; by default one is
     /// started.
-    #[arg(long, visible_alias = "addr", value_name = "URL")]
+    #[arg(long, value_name = "URL")]
     pub(crate) url: Option<String>,
     /// A bearer token for the server; by default the one in `STARCITE_TOKEN`.
     #[arg(long, requires = "url")]
@@ -563,25 +553,6 @@ pub(crate) struct Topics {
 }
 
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Pipe {
-    /// The number of writers, each with a session of its own.
-    #[arg(long, default_value = "64")]
-    pub(crate) writers: NonZeroU32,
-    /// Events a second of each writer.
-    #[arg(long, default_value = "60")]
-    pub(crate) rate: NonZeroU32,
-    /// The length of each measurement, in seconds.
-    #[arg(long, default_value_t = 10.0, value_parser = seconds)]
-    pub(crate) seconds: f64,
-    /// The size of the payload's JSON in bytes, at least 49.
-    #[arg(long, default_value_t = 64)]
-    pub(crate) bytes: usize,
-    /// The number of bodies that are open at the same time when memory is measured.
-    #[arg(long, default_value_t = 1000)]
-    pub(crate) open: u32,
-}
-
-#[derive(Debug, Clone, Args)]
 pub(crate) struct Chats {
     #[command(flatten)]
     pub(crate) place: Where,
@@ -652,19 +623,6 @@ pub(crate) struct Disk {
 }
 
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Cores {
-    /// The most threads; by default one for each CPU. One, two, four and so on are measured.
-    #[arg(long)]
-    pub(crate) threads: Option<NonZeroUsize>,
-    /// The time of each round, in seconds.
-    #[arg(long, default_value_t = 1.0, value_parser = seconds)]
-    pub(crate) seconds: f64,
-    /// The size of an event's payload in bytes.
-    #[arg(long, default_value_t = 256)]
-    pub(crate) bytes: usize,
-}
-
-#[derive(Debug, Clone, Args)]
 pub(crate) struct Log {
     /// The numbers of writers to measure.
     #[arg(long, value_delimiter = ',', default_value = "1,8,64,512")]
@@ -673,32 +631,6 @@ pub(crate) struct Log {
     #[arg(long, default_value_t = 1.0, value_parser = seconds)]
     pub(crate) seconds: f64,
     /// The size of a record's payload in bytes.
-    #[arg(long, default_value_t = 256)]
-    pub(crate) bytes: usize,
-}
-
-#[derive(Debug, Clone, Args)]
-pub(crate) struct Create {
-    /// The number of sessions created in each round.
-    #[arg(long, default_value = "20000")]
-    pub(crate) sessions: NonZeroU32,
-    /// Give each session a title, two strings of metadata and an owner, as in `idle-chats`.
-    #[arg(long)]
-    pub(crate) chats: bool,
-    /// Another binary of Starcite, measured in turns with the first one.
-    #[arg(long, value_name = "PATH")]
-    pub(crate) versus: Option<PathBuf>,
-}
-
-#[derive(Debug, Clone, Args)]
-pub(crate) struct Restart {
-    /// The number of sessions created before the restart.
-    #[arg(long, default_value = "1000000")]
-    pub(crate) sessions: NonZeroU32,
-    /// The number of events appended to them before the restart.
-    #[arg(long, default_value_t = 0)]
-    pub(crate) events: u32,
-    /// The size of the payload's JSON in bytes.
     #[arg(long, default_value_t = 256)]
     pub(crate) bytes: usize,
 }
@@ -722,13 +654,6 @@ pub(crate) struct IdleChats {
     /// Measure only those operations, in turns with this other binary of the server.
     #[arg(long, value_name = "BINARY", requires = "operations")]
     pub(crate) versus: Option<PathBuf>,
-    /// Write the chats with this binary of 0.2.0, and measure their repacking before those
-    /// operations.
-    #[arg(long, value_name = "BINARY", requires = "operations", conflicts_with = "keep")]
-    pub(crate) from: Option<PathBuf>,
-    /// The other binaries' memory for sessions. A binary without tables needs room for all chats.
-    #[arg(long, default_value = "1365MB", value_name = "SIZE")]
-    pub(crate) versus_session_memory: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -756,19 +681,6 @@ impl IdleChats {
     pub(crate) fn measures(&self, operation: Operation) -> bool {
         self.operations.as_ref().is_some_and(|all| all.is_empty() || all.contains(&operation))
     }
-}
-
-#[derive(Debug, Clone, Args)]
-pub(crate) struct Upgrade {
-    /// The binary of the release that the cluster begins with.
-    #[arg(long, value_name = "BINARY")]
-    pub(crate) from: PathBuf,
-    /// The number of chats. Each has a question and a short answer in a run.
-    #[arg(long, default_value = "1000000")]
-    pub(crate) chats: NonZeroU32,
-    /// Kill a node while it converts its sessions to tables.
-    #[arg(long)]
-    pub(crate) kill: bool,
 }
 
 #[derive(Debug, Clone, Args)]

@@ -146,13 +146,9 @@ impl Process {
         bytes.ok_or_else(|| "the kernel reports no written bytes".to_owned())
     }
 
-    /// Suspends it, so that its background work takes no time from another server.
+    /// Suspends it, so that its connections stay open and silent.
     pub(crate) fn pause(&self) -> Result<(), String> {
         kill_process(self.pid(), Signal::STOP).map_err(|_| self.ended())
-    }
-
-    pub(crate) fn resume(&self) -> Result<(), String> {
-        kill_process(self.pid(), Signal::CONT).map_err(|_| self.ended())
     }
 
     /// Sends `SIGKILL` without waiting. The kernel keeps the CPU time until this is dropped.

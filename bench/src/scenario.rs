@@ -7,25 +7,18 @@ pub(crate) mod archive_cost;
 pub(crate) mod callers;
 pub(crate) mod chats;
 pub(crate) mod contender;
-pub(crate) mod cores;
 pub(crate) mod costs;
-pub(crate) mod create;
 pub(crate) mod disk;
 pub(crate) mod footprint;
 pub(crate) mod idle_chats;
 pub(crate) mod log;
 pub(crate) mod model_output;
-pub(crate) mod pipe;
 pub(crate) mod product;
-#[cfg(feature = "raft-engine")]
-mod raft_engine;
-pub(crate) mod restart;
 mod short_chats;
 pub(crate) mod smoke;
 mod stored;
 pub(crate) mod tail;
 pub(crate) mod topics;
-pub(crate) mod upgrade;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use model::config;
 use model::metric::Metric;
-use net::ClientStream;
 use services::free_address;
 
 use crate::address::Address;
@@ -215,20 +214,16 @@ impl Server {
     }
 }
 
-/// The directory, the address and the settings of a cluster's node, which outlast its processes.
+/// The directory, the address and the settings of a cluster's node.
 #[derive(Debug)]
-pub(crate) struct Member {
-    pub(crate) dir: PathBuf,
-    pub(crate) address: SocketAddr,
+struct Member {
+    dir: PathBuf,
+    address: SocketAddr,
     environment: Vec<(&'static str, String)>,
 }
 
 impl Member {
-    pub(crate) fn of_cluster(
-        dir: &Path,
-        nodes: usize,
-        common: &[(&'static str, String)],
-    ) -> Vec<Member> {
+    fn of_cluster(dir: &Path, nodes: usize, common: &[(&'static str, String)]) -> Vec<Member> {
         let members: Vec<_> =
             (0..nodes).map(|node| format!("n{node}@{}", free_address())).collect();
         let member = |node: usize| {
@@ -247,7 +242,7 @@ impl Member {
     ///
     /// # Errors
     /// If it cannot be run.
-    pub(crate) fn spawn(&self, program: &Path) -> Result<Server, String> {
+    fn spawn(&self, program: &Path) -> Result<Server, String> {
         Server::spawn(Command::new(program), &self.dir, self.address.into(), &self.environment)
     }
 }
@@ -266,15 +261,7 @@ pub(crate) fn exchange(address: Address, request: &[u8]) -> Result<(u16, Vec<u8>
     let mut stream = address.connect().map_err(failed)?;
     stream.socket().set_read_timeout(Some(SILENCE_MAX)).map_err(failed)?;
     stream.write_all(request).map_err(failed)?;
-    reply(&mut stream, address)
-}
 
-/// Reads status and body of the next response.
-///
-/// # Errors
-/// If there is none.
-pub(crate) fn reply(stream: &mut ClientStream, address: Address) -> Result<(u16, Vec<u8>), String> {
-    let failed = |error: std::io::Error| format!("{address}: {error}");
     let mut received = Vec::new();
     let mut piece = [0; 4096];
     loop {

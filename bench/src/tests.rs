@@ -19,7 +19,6 @@ mod request;
 mod server;
 mod smoke;
 mod survey;
-mod upgrade;
 mod workload;
 
 // It only enables features, so Cargo would call it unused.

@@ -211,14 +211,6 @@ pub(crate) fn create_sessions(target: &Target, sessions: usize) -> Result<(), St
     once_each(target, sessions, &|number| target.create(number))
 }
 
-/// Creates sessions with titles, metadata and owners.
-///
-/// # Errors
-/// Those of [`create_sessions`].
-pub(crate) fn create_chats(target: &Target, sessions: usize) -> Result<(), String> {
-    once_each(target, sessions, &|number| target.create_chat(number))
-}
-
 /// Creates sessions that lists can find by their users, of whom there are so many.
 ///
 /// # Errors

@@ -9,7 +9,7 @@ mod operations;
 
 use std::path::PathBuf;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use model::config;
@@ -23,6 +23,9 @@ use crate::scenario::stored::{METRICS_DELAY, flush};
 use crate::scenario::{mebibytes, quotient, short_chats, target};
 use crate::scratch::Scratch;
 use crate::server::{self, Server};
+
+/// The timeout of the jobs that visit all chats.
+const JOB_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The measured node.
 struct Node {
@@ -44,15 +47,13 @@ pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String
     if !options.chats.is_sorted_by(|one, next| one < next) {
         return Err("the numbers of --chats must ascend".to_owned());
     }
-    let has_other_binary = options.versus.is_some() || options.from.is_some();
-    if has_other_binary && options.chats.len() != 1 {
-        return Err("--versus and --from need --chats with one number".to_owned());
+    if options.versus.is_some() && options.chats.len() != 1 {
+        return Err("--versus needs --chats with one number".to_owned());
     }
     let mut report = Report::new("idle-chats");
     report.set("session_memory", options.session_memory.clone());
     let scratch = Scratch::new(&common.dir)?;
-    let outcome = if has_other_binary {
-        report.set("versus_session_memory", options.versus_session_memory.clone());
+    let outcome = if options.versus.is_some() {
         comparison::measure(scratch.path(), options, common, &mut report)
     } else {
         let (program, memory) =
@@ -172,11 +173,13 @@ impl Node {
 }
 
 fn await_constant<T: PartialEq>(counter: impl Fn() -> Result<T, String>) -> Result<(), String> {
-    loop {
+    let began = Instant::now();
+    while began.elapsed() < JOB_TIMEOUT {
         let before = counter()?;
         thread::sleep(METRICS_DELAY);
         if counter()? == before {
             return Ok(());
         }
     }
+    Err("the node's background jobs take more than an hour".to_owned())
 }

@@ -1,5 +1,4 @@
-//! Measures the log without a network: each writer waits until its own record is durable. With the
-//! feature `raft-engine`, rounds of that log alternate with ours.
+//! Measures the log without a network: each writer waits until its own record is durable.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -18,15 +17,13 @@ use shard::wal::{LogIdentity, Recovery, Wal};
 
 use crate::hog::{self, Hogs};
 use crate::options::{Common, Log as Options};
-#[cfg(feature = "raft-engine")]
-use crate::report::Unit;
 use crate::report::{Figure, Latencies, Report};
 use crate::request::prose::{self, Prose};
 use crate::scenario::disk::{self, Probe, per_second};
 use crate::scenario::{rounds, seconds};
 use crate::scratch::Scratch;
 
-/// The files that our log cycles through: the current segment, the spare, and one being released.
+/// The files that the log cycles through: the current segment, the spare, and one being released.
 const SEGMENT_FILES: u64 = 3;
 /// The fraction of a round before the measurement.
 const WARMUP_PARTS: u32 = 8;
@@ -44,75 +41,39 @@ pub(crate) fn run(options: &Options, common: &Common) -> Result<Report, String> 
     let time = seconds(options.seconds)?;
     let segments = Segments::new(&common.dir)?;
     let mut probe = Probe::new(&common.dir)?;
-    #[cfg(feature = "raft-engine")]
-    let mut peer = crate::scenario::raft_engine::Peer::new(common, &mut report);
-    rounds(common, |_run, background| {
+    rounds(common, |_, background| {
         let _hogs = Hogs::start(background.hogs);
         report.add(&format!("{}, device", background.name), disk::round(&mut probe, time)?);
         for writers in &options.writers {
             let writers = writers.get() as usize;
             let shape = Shape { writers, payload_bytes: options.bytes, time };
-            let name = |log: &str| format!("{}, {log}, {writers} writers", background.name);
-            let ours = ours(&segments, shape)?;
-            #[cfg(not(feature = "raft-engine"))]
-            report.add(&name("ours"), ours.figures());
-            #[cfg(feature = "raft-engine")]
-            {
-                let theirs = peer.round(_run, shape)?;
-                let compared = ours.beside(&theirs, "raft-engine");
-                report.add(&name("ours"), ours.figures().into_iter().chain(compared).collect());
-                report.add(&name("raft-engine"), theirs.figures());
-            }
+            let case = format!("{}, {writers} writers", background.name);
+            report.add(&case, round(&segments, shape)?);
         }
         Ok(())
     })?;
     Ok(report.conclude())
 }
 
-/// The results of one round of one log.
-#[derive(Debug)]
-pub(crate) struct Round {
-    pub(crate) latencies: Latencies,
-    pub(crate) time: Duration,
-}
-
-impl Round {
-    pub(crate) fn figures(&self) -> Vec<Figure> {
-        let mut figures = vec![per_second("appends", self.latencies.count(), self.time)];
-        figures.extend(self.latencies.figures(""));
-        figures
-    }
-
-    /// The ratio to another log's append rate, for rounds of the same length.
-    #[cfg(feature = "raft-engine")]
-    fn beside(&self, other: &Round, name: &str) -> Vec<Figure> {
-        let rate = |round: &Round| per_second("", round.latencies.count(), round.time).value;
-        let times = Figure::new(format!("appends / {name}"), Unit::Ratio, rate(self) / rate(other));
-        let mut figures = vec![times];
-        figures.extend(disk::ratios(&self.latencies, &other.latencies, name));
-        figures
-    }
-}
-
 /// The parameters of a round.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Shape {
-    pub(crate) writers: usize,
-    pub(crate) payload_bytes: usize,
-    pub(crate) time: Duration,
+struct Shape {
+    writers: usize,
+    payload_bytes: usize,
+    time: Duration,
 }
 
 impl Shape {
     /// The beginning and the end of the measurement.
-    pub(crate) fn window(&self) -> (Instant, Instant) {
+    fn window(&self) -> (Instant, Instant) {
         let begin = Instant::now() + self.time / WARMUP_PARTS;
         (begin, begin + self.time)
     }
 }
 
-/// The files for our log, created once for all rounds: a running log recycles its files.
+/// The files for the log, created once for all rounds: a running log recycles its files.
 #[derive(Debug)]
-pub(crate) struct Segments {
+struct Segments {
     scratch: Scratch,
 }
 
@@ -121,7 +82,7 @@ impl Segments {
     ///
     /// # Errors
     /// If the file system does not support direct IO.
-    pub(crate) fn new(parent: &Path) -> Result<Segments, String> {
+    fn new(parent: &Path) -> Result<Segments, String> {
         let segments = Segments { scratch: Scratch::new(parent)? };
         for path in segments.paths() {
             let make = || {
@@ -140,11 +101,11 @@ impl Segments {
     }
 }
 
-/// One round of our log, on one core.
+/// One round of the log, on one core.
 ///
 /// # Errors
 /// If the executor cannot be started or a write fails.
-pub(crate) fn ours(segments: &Segments, shape: Shape) -> Result<Round, String> {
+fn round(segments: &Segments, shape: Shape) -> Result<Vec<Figure>, String> {
     let paths = segments.paths();
     let cpu = hog::cpus().first().copied();
     rt::run(cpu, move || async move {
@@ -174,7 +135,11 @@ struct Log {
 }
 
 /// Seals, writes and acknowledges batches until the last writer has ended.
-async fn commit(writer: &LogWriter, files: &[Arc<File>], shape: Shape) -> Result<Round, String> {
+async fn commit(
+    writer: &LogWriter,
+    files: &[Arc<File>],
+    shape: Shape,
+) -> Result<Vec<Figure>, String> {
     let identity = LogIdentity { log_id: 1, shard: ShardId(0) };
     let nothing = Recovery::new(identity, SEGMENT_BYTES, None).finish();
     let recovered = nothing.map_err(|corruption| corruption.to_string())?;
@@ -207,7 +172,9 @@ async fn commit(writer: &LogWriter, files: &[Arc<File>], shape: Shape) -> Result
         rt::yield_now().await;
     }
     let latencies = std::mem::take(&mut log.borrow_mut().latencies);
-    Ok(Round { latencies, time: shape.time })
+    let mut figures = vec![per_second("appends", latencies.count(), shape.time)];
+    figures.extend(latencies.figures(""));
+    Ok(figures)
 }
 
 /// The next batch, when there is one; `None` at the end.

@@ -3,13 +3,12 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 
 use crate::options::{
-    Answers, Api, Append, Archive, Bulk, Chats, Common, Cores, Create, Disk, Footprint, Form, Log,
-    Pipe, Product, Restart, Tail, Topics, Way, Where, Writes,
+    Answers, Api, Append, Archive, Bulk, Chats, Common, Disk, Footprint, Form, Log, Product, Tail,
+    Topics, Way, Where, Writes,
 };
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, chats, cores, create, disk, footprint, log, pipe, product, restart,
-    tail, topics,
+    answers, append, archive, chats, disk, footprint, log, product, tail, topics,
 };
 
 /// The length of a round in seconds.
@@ -18,7 +17,7 @@ const SECONDS: f64 = 0.2;
 const WARMUP: f64 = 0.05;
 /// The size of a payload in bytes.
 const BYTES: usize = 256;
-/// The number of events replayed, or appended before a restart.
+/// The number of events of a replay, and of a long chat.
 const EVENTS: u32 = 2_000;
 
 /// Runs all scenarios; returns whether all figures would be valid if the rounds were longer. Needs
@@ -39,17 +38,13 @@ pub(crate) fn all(common: &Common, show: &mut dyn FnMut(&Report, &Common)) -> Re
     run(answers::run(&answers_options(), &common))?;
     run(device(&Common { hog: Some(1), ..common.clone() }))?;
     run(logs(&common))?;
-    run(shards(&common))?;
     run(appends(&common, None, None))?;
     run(appends(&common, None, Some(number(500))))?;
     run(append::bulk::run(&bulk_options(), &common))?;
     run(tails(&common, None))?;
     run(idle_topics(&common))?;
-    run(pipes(&common))?;
     run(some_chats(&common))?;
     run(footprint::run(&footprint_options(), &common))?;
-    run(create::run(&Create { sessions: number(500), chats: true, versus: None }, &common))?;
-    run(restarts(&common))?;
     run(archives(&common))?;
     Ok(sound)
 }
@@ -93,11 +88,6 @@ pub(crate) fn device(common: &Common) -> Result<Report, String> {
 pub(crate) fn logs(common: &Common) -> Result<Report, String> {
     let writers = vec![number(1), number(16)];
     log::run(&Log { writers, seconds: SECONDS / 4.0, bytes: BYTES }, common)
-}
-
-pub(crate) fn shards(common: &Common) -> Result<Report, String> {
-    let threads = NonZeroUsize::new(3);
-    cores::run(&Cores { threads, seconds: SECONDS / 4.0, bytes: BYTES }, common)
 }
 
 /// `archive`, without the replay, which would wait until everything is archived.
@@ -160,11 +150,6 @@ pub(crate) fn idle_topics(common: &Common) -> Result<Report, String> {
     topics::run(&Topics { topics: number(20), sockets: number(2) }, common)
 }
 
-pub(crate) fn pipes(common: &Common) -> Result<Report, String> {
-    let (writers, rate) = (number(4), number(50));
-    pipe::run(&Pipe { writers, rate, seconds: SECONDS, bytes: BYTES, open: 10 }, common)
-}
-
 pub(crate) fn some_chats(common: &Common) -> Result<Report, String> {
     let options = Chats {
         place: place(None),
@@ -178,9 +163,4 @@ pub(crate) fn some_chats(common: &Common) -> Result<Report, String> {
 pub(crate) fn footprint_options() -> Footprint {
     let (form, writes) = (vec![Form::Openai], vec![Writes::Piped]);
     Footprint { answers: 1, form, writes, beside: Vec::new(), turns: 1, versus: None }
-}
-
-pub(crate) fn restarts(common: &Common) -> Result<Report, String> {
-    let options = Restart { sessions: number(500), events: EVENTS, bytes: BYTES };
-    restart::run(&options, common)
 }

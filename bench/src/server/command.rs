@@ -17,17 +17,12 @@ const PAUSE: Duration = Duration::from_millis(10);
 ///
 /// # Errors
 /// If it fails, with its standard error.
-pub(crate) fn run(
-    program: &Path,
-    dir: &Path,
-    words: &[&str],
-    output: Stdio,
-) -> Result<u64, String> {
+pub(crate) fn run(program: &Path, dir: &Path, words: &[&str]) -> Result<u64, String> {
     let failed = |error: io::Error| format!("{}: {error}", words.join(" "));
     let mut child = Command::new(program)
         .args(words)
         .env(config::DATA_DIR.name, dir.join("data"))
-        .stdout(output)
+        .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
         .map_err(failed)?;

@@ -32,7 +32,7 @@ fn good_lines_are_understood() {
     assert!(parse("bench answers --way production --beside valkey").is_ok());
     assert!(parse("bench answers --seconds 2m --warmup 500ms").is_ok());
     assert!(parse("bench --smoke").unwrap().common.smoke);
-    assert!(parse("bench append --closed --addr 127.0.0.1:4000 --token x").is_ok());
+    assert!(parse("bench append --closed --url 127.0.0.1:4000 --token x").is_ok());
 }
 
 #[test]

@@ -3,11 +3,11 @@ use std::path::{Path, PathBuf};
 
 use crate::options::{
     Answers, Append, ArchiveCost, Callers, Careless, ChatReads, ClusterAppends, Common, Footprint,
-    IdleChats, Layout, ObjectStore, Operation, Producer, Store, Upgrade, Way, Writes,
+    IdleChats, Layout, ObjectStore, Operation, Producer, Store, Way, Writes,
 };
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive_cost, callers, chats, footprint, idle_chats, smoke, upgrade,
+    answers, append, archive_cost, callers, chats, footprint, idle_chats, smoke,
 };
 use crate::tests::fake_server::{FakeServer, Fault};
 
@@ -52,26 +52,12 @@ fn the_device_is_probed() {
 }
 
 #[test]
-fn the_log_runs_alone_or_beside_its_peer() {
+fn the_log_is_measured_beside_the_device() {
     let report = smoke::logs(&common(None)).unwrap();
     has(&report, "quiet, device", &["writes"]);
     for writers in ["1 writers", "16 writers"] {
-        let ours = format!("quiet, ours, {writers}");
-        has(&report, &ours, &["appends"]);
-        if cfg!(feature = "raft-engine") {
-            has(&report, &ours, &["appends / raft-engine"]);
-            has(&report, &format!("quiet, raft-engine, {writers}"), &["appends"]);
-        }
+        has(&report, &format!("quiet, {writers}"), &["appends"]);
     }
-}
-
-#[test]
-fn shards_take_appends_on_more_and_more_threads() {
-    let report = smoke::shards(&common(None)).unwrap();
-    for threads in 1..=3 {
-        assert!(Some(0.0) < report.median(&format!("quiet, {threads} threads"), "appends"));
-    }
-    assert_eq!(report.median("quiet, 1 threads", "a thread / alone"), Some(1.0));
 }
 
 #[test]
@@ -97,8 +83,8 @@ fn everything_runs_against_the_server() {
         scenarios.push(report.json()["scenario"].as_str().unwrap().to_owned());
     });
     assert!(sound.unwrap());
-    let before = ["product", "answers", "disk", "log", "cores", "append", "append", "bulk"];
-    let after = ["tail", "topics", "pipe", "chats", "footprint", "create", "restart", "archive"];
+    let before = ["product", "answers", "disk", "log", "append", "append", "bulk"];
+    let after = ["tail", "topics", "chats", "footprint", "archive"];
     assert_eq!(scenarios, [&before[..], &after[..]].concat());
 }
 
@@ -253,69 +239,56 @@ fn the_cost_of_an_archive_is_counted_in_both_layouts() {
     assert!(0.0 < packed && packed < plain / 4.0, "{}", report.table());
 }
 
-#[test]
-#[ignore = "slow"]
-fn more_idle_chats_than_the_memory_holds_are_measured() {
-    let server = server();
-    let keep = folder().join(format!("bench-keeps-{}", std::process::id()));
-    let run = |chats| {
-        let options = IdleChats {
-            chats: vec![NonZeroU32::new(chats).unwrap()],
-            session_memory: "1MB".to_owned(),
-            operations: None,
-            keep: Some(keep.clone()),
-            versus: None,
-            from: None,
-            versus_session_memory: String::new(),
-        };
-        idle_chats::run(&options, &common(Some(server.clone())))
-    };
-    let report = run(2_000).unwrap();
-    let error = run(1_000).unwrap_err();
-    std::fs::remove_dir_all(&keep).unwrap();
-    assert!(error.contains("has 2000 chats already"), "{error}");
-    has(&report, "2000 chats, started", &["memory/chat", "newest of all, first"]);
-    let reads = report.median("2000 chats, started", "a chat's first read, disk reads").unwrap();
-    assert!(1.0 <= reads, "{}", report.table());
-    assert!(0.0 < report.median("2000 chats, filled", "the same with merges").unwrap());
+fn idle_chats_options(chats: u32) -> IdleChats {
+    IdleChats {
+        chats: vec![NonZeroU32::new(chats).unwrap()],
+        session_memory: "1MB".to_owned(),
+        operations: None,
+        keep: None,
+        versus: None,
+    }
 }
 
 #[test]
-#[ignore = "needs the last release"]
-fn appends_are_measured_during_each_job_after_an_upgrade() {
-    let from = services::released_binary();
-    let server = server();
-    let jobs = [Operation::Flushes, Operation::Redaction, Operation::Scrub, Operation::Archive];
-    let options = IdleChats {
-        chats: vec![NonZeroU32::new(100).unwrap()],
-        session_memory: "1MB".to_owned(),
-        operations: Some(jobs.to_vec()),
-        keep: None,
-        versus: None,
-        from: Some(from),
-        versus_session_memory: "1MB".to_owned(),
+#[ignore = "slow"]
+fn idle_chats_beyond_the_memory_are_measured_and_kept_for_the_jobs() {
+    let common = common(Some(server()));
+    let keep = folder().join(format!("bench-keeps-{}", std::process::id()));
+    let run = |chats, operations| {
+        let keep = Some(keep.clone());
+        idle_chats::run(&IdleChats { operations, keep, ..idle_chats_options(chats) }, &common)
     };
-    let report = idle_chats::run(&options, &common(Some(server))).unwrap();
-    let jobs =
-        ["repacking", "flushes and merges", "redactions", "the scrub", "archiving", "an eviction"];
+
+    let report = run(2_000, None).unwrap();
+    let figures = ["time until ready", "memory/chat", "newest of all, first"];
+    has(&report, "2000 chats, started", &figures);
+    let reads = report.median("2000 chats, started", "a chat's first read, disk reads").unwrap();
+    assert!(1.0 <= reads, "{}", report.table());
+    assert!(0.0 < report.median("2000 chats, filled", "the same with merges").unwrap());
+
+    let error = run(1_000, None).unwrap_err();
+    assert!(error.contains("has 2000 chats already"), "{error}");
+
+    let jobs = [Operation::Flushes, Operation::Redaction, Operation::Scrub, Operation::Archive];
+    let report = run(2_000, Some(jobs.to_vec())).unwrap();
+    std::fs::remove_dir_all(&keep).unwrap();
     // A short job on a busy machine meets too few appends for a percentile.
-    for job in jobs {
-        has(&report, &format!("100 chats, Starcite, {job}"), &["time", "append max"]);
+    for job in ["flushes and merges", "redactions", "the scrub", "archiving", "an eviction"] {
+        has(&report, &format!("2000 chats, {job}"), &["time", "append max"]);
     }
-    let merges = report.median("100 chats, Starcite, flushes and merges", "merges of tables");
+    let merges = report.median("2000 chats, flushes and merges", "merges of tables");
     assert!(Some(0.0) < merges, "{}", report.table());
 }
 
 #[test]
-#[ignore = "needs the last release"]
-fn the_chats_of_the_last_release_are_compared_after_an_upgrade() {
-    let from = services::released_binary();
-    let server = server();
-    let options = Upgrade { from, chats: NonZeroU32::new(600).unwrap(), kill: true };
-    let report = upgrade::run(&options, &common(Some(server))).unwrap();
-    has(&report, "conversion", &["tables of the killed node", "append max"]);
-    let chats = report.median("the export of a node", "chats as expected");
-    assert!(Some(600.0) < chats, "{}", report.table());
+#[ignore = "slow"]
+fn an_operation_on_idle_chats_is_measured_with_two_binaries() {
+    let (operations, versus) = (Some(vec![Operation::Backup]), Some(server()));
+    let options = IdleChats { operations, versus, ..idle_chats_options(100) };
+    let report = idle_chats::run(&options, &common(Some(server()))).unwrap();
+    for binary in ["Starcite", "versus starcite"] {
+        has(&report, &format!("100 chats, {binary}, a backup"), &["time", "append max"]);
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::package::{build_harness, call};
 /// The loads for the profile. The compiler treats code that none of them runs as cold. Each must
 /// stop its servers in order, because a killed server writes no counts. A load fails the build if
 /// the server crashes, responds wrongly or loses an event. A slow server only makes it take longer.
-const LOADS: [&str; 13] = [
+const LOADS: [&str; 12] = [
     "product --users 10 --seconds 20",
     "product --users 5 --seconds 10 --answers 50 --visits 25 --nodes 3",
     "bulk --seconds 1 --warmup 0",
@@ -21,7 +21,6 @@ const LOADS: [&str; 13] = [
     "append --closed --seconds 3 --warmup 0 --clients 256",
     "append --closed --seconds 2 --warmup 0 --to contexts,conversations",
     "append --closed --seconds 3 --warmup 0 --to streams",
-    "pipe --seconds 3 --open 1",
     "tail --rate 500 --seconds 4 --tails 20 --replay 50000",
     "answers --answers 100,600 --seconds 3 --warmup 0 --way pipe,run",
     "answers --answers 100,300 --seconds 5 --warmup 0 --way production",

@@ -104,7 +104,10 @@ pub(super) fn writes(node: &Node, empty: Empty, common: &Common) -> Result<Vec<F
 /// What a node needs that has just started. Each round uses other chats.
 pub(super) fn started(node: &Node, empty: Empty, round: usize) -> Result<Vec<Figure>, String> {
     let Node { server, target, chats, .. } = node;
-    let mut figures = vec![millis("CPU of the start", server.process.cpu()?)];
+    let mut figures = vec![
+        millis("time until ready", server.start_time()),
+        millis("CPU of the start", server.process.cpu()?),
+    ];
     thread::sleep(METRICS_DELAY);
     let grown = server.process.memory()?.saturating_sub(empty.memory);
     figures.push(mebibytes("memory beyond an empty node's", grown));

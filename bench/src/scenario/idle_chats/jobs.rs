@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use model::metric::Metric;
 
-use super::Node;
+use super::{JOB_TIMEOUT, Node};
 use crate::client::blocking::Client;
 use crate::report::{Figure, Unit};
 use crate::scenario::short_chats::{EVENTS, message};
@@ -30,8 +30,6 @@ const EVICTED_BYTES_MIN: u64 = 4 << 20;
 const EVICTED_BYTES_MAX: u64 = 256 << 20;
 /// A node with 100,000 chats evicts the most.
 const EVICTED_BYTES_PER_CHAT: u64 = 4_096;
-/// The timeout of the jobs that visit all chats.
-const TIMEOUT: Duration = Duration::from_secs(3_600);
 
 pub(super) fn flushes(node: &Node) -> Result<Vec<Figure>, String> {
     let Node { server, target, chats, .. } = node;
@@ -84,12 +82,6 @@ pub(super) fn is_archived(node: &Node) -> Result<bool, String> {
         && server.metric(Metric::ArchivePendingSessions)? <= 1.0)
 }
 
-/// Whether the node has moved its sessions to tables, and has packed all chunks.
-pub(super) fn is_repacked(node: &Node) -> Result<bool, String> {
-    let metric = |metric| node.server.metric(metric);
-    Ok(0.0 < metric(Metric::TableBytes)? && metric(Metric::ChunksToRepack)? == 0.0)
-}
-
 fn evicted_bytes(node: &Node) -> u64 {
     (node.chats as u64 * EVICTED_BYTES_PER_CHAT).clamp(EVICTED_BYTES_MIN, EVICTED_BYTES_MAX)
 }
@@ -139,7 +131,7 @@ pub(super) fn await_job(
             let reads = node.server.metric(Metric::TableReads)?;
             return Ok(vec![Figure::new("reads of tables", Unit::Count, reads)]);
         }
-        if TIMEOUT < began.elapsed() {
+        if JOB_TIMEOUT < began.elapsed() {
             return Err("the job takes more than an hour".to_owned());
         }
     }

@@ -1,7 +1,6 @@
 //! Measures the operations that visit all chats: their time, their memory, and how they delay the
 //! appends of one client.
 
-use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -85,18 +84,6 @@ pub(super) fn measure(
             Figure::new("reads of chunks/chat", Unit::Ratio, reads),
         ])
     })
-}
-
-/// For a node that has just started on the data of 0.2.0.
-pub(super) fn measure_repacking(
-    node: &Node,
-    case: &str,
-    report: &mut Report,
-) -> Result<(), String> {
-    let mut add = |name: &str, node: &Node, work: Work<'_>| {
-        add_operation(report, &format!("{case}, {name}"), node, work)
-    };
-    add_long_job(&mut add, "repacking", node, &|| jobs::is_repacked(node))
 }
 
 /// The first minutes get a case of their own, which also exists for a version that never finishes.
@@ -215,6 +202,6 @@ fn list_all(node: &Node) -> Result<(), String> {
 
 /// Runs a command of the server's program on the node's data, and discards its output.
 fn command(node: &Node, words: &[&str]) -> Result<Vec<Figure>, String> {
-    let peak = command::run(&node.program, &node.dir(), words, Stdio::null())?;
+    let peak = command::run(&node.program, &node.dir(), words)?;
     Ok(vec![mebibytes("peak memory of the command", peak)])
 }
