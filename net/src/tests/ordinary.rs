@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::server::{Client, Response, Server, Special};
+use super::server::{Client, Response, Server, Special, until};
 
 /// Tails the session `s` as a browser does.
 fn browse(server: &Server) -> Client {
@@ -35,9 +35,9 @@ fn a_page_that_is_closed_makes_room_for_the_next() {
     );
     drop(page);
     let began = Instant::now();
-    let is_refused =
-        |mut page: Client| page.response().is_none_or(|answer| !answer.body.is_empty());
-    while is_refused(browse(&server)) {}
+    until("the next page is accepted", || {
+        browse(&server).response().is_some_and(|response| response.body.is_empty())
+    });
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
 }
 

@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use model::config::{AllowedOrigins, AuthMode, ContextSettings, Estimator};
 use model::ids::{Placement, ShardId};
@@ -29,6 +29,15 @@ use crate::{
 const SEGMENT_BYTES: u64 = 1024 * 1024;
 /// No response takes this long; a test that waits for one fails.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Repeats a request until it succeeds.
+#[track_caller]
+pub(super) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !is_so() {
+        assert!(start.elapsed() < TIMEOUT, "{what}: not in time");
+    }
+}
 
 /// A node with one core; stops when dropped.
 pub(super) struct Server {
@@ -118,7 +127,9 @@ impl Server {
             let tell = tell.lock().unwrap().take().expect("one core opens its listeners");
             Box::pin(async move {
                 let listeners = CoreListeners::open(config).map_err(|error| error.to_string())?;
+                let start = Instant::now();
                 while gateway.readiness() != Readiness::Ready {
+                    assert!(start.elapsed() < TIMEOUT, "the node is not ready");
                     rt::sleep(Duration::from_millis(1)).await;
                 }
                 let addresses = (listeners.address().unwrap(), listeners.ops_address().unwrap());

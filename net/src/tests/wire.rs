@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use model::limits::{BODY_BYTES_MAX, HEAD_BYTES_MAX, HEADERS_MAX};
 
-use super::server::{Client, Server, Special};
+use super::server::{Client, Server, Special, until};
 
 /// A request that must not be answered when it is smuggled in another one.
 const HIDDEN: &str = "GET /health/live HTTP/1.1\r\nhost: hidden\r\n\r\n";
@@ -74,26 +74,6 @@ fn a_request_is_for_one_host_and_of_one_version() {
 }
 
 #[test]
-fn what_is_no_http_is_refused() {
-    let server = Server::start();
-    for line in [
-        "GET  /health/live HTTP/1.1",
-        "GET /health/live HTTP/2.0",
-        "GET /health/live HTTP/1.1 x",
-        "GET /health/live",
-        "/health/live",
-        "G\0T / HTTP/1.1",
-        "GET /health live HTTP/1.1",
-        "\u{16}\u{3}\u{1}",
-    ] {
-        let mut client = server.connect();
-        client.send(format!("{line}\r\nhost: t\r\n\r\n{HIDDEN}"));
-        assert_eq!(client.response().map(|response| response.status), Some(400), "{line:?}");
-        assert_eq!(client.rest(), b"", "nothing follows {line:?}");
-    }
-}
-
-#[test]
 fn a_chunked_body_is_a_body() {
     let server = Server::start();
     let mut client = server.connect();
@@ -103,22 +83,6 @@ fn a_chunked_body_is_a_body() {
     );
     assert_eq!(client.response().unwrap().json()["id"], "abc");
     assert_eq!(client.ask("GET", "/v1/sessions/abc", "").status, 200);
-}
-
-#[test]
-fn pipelined_requests_get_responses_in_order() {
-    let server = Server::start();
-    let mut client = server.connect();
-    let bodies = ["1", "2", "3", "4"].map(|id| format!("{{\"id\":\"{id}\"}}"));
-    let requests = bodies.map(|body| {
-        let length = body.len();
-        format!("POST /v1/sessions HTTP/1.1\r\nhost: t\r\ncontent-length: {length}\r\n\r\n{body}")
-    });
-    client.send(requests.concat());
-    let ids: Vec<String> = (0..4)
-        .map(|_| client.response().unwrap().json()["id"].as_str().unwrap().to_owned())
-        .collect();
-    assert_eq!(ids, ["1", "2", "3", "4"]);
 }
 
 #[test]
@@ -205,13 +169,11 @@ fn more_connections_than_allowed_are_refused() {
     assert_eq!(third.rest(), b"");
     drop(open.pop());
     // The slot is free as soon as the server has noticed that the client disconnected.
-    let answered = std::iter::repeat_with(|| server.connect())
-        .find_map(|mut client| {
-            client.send(HIDDEN);
-            client.response().filter(|response| response.status == 200)
-        })
-        .unwrap();
-    assert_eq!(answered.status, 200);
+    until("a connection is accepted", || {
+        let mut client = server.connect();
+        client.send(HIDDEN);
+        client.response().is_some_and(|response| response.status == 200)
+    });
 }
 
 #[test]

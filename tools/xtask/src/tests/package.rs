@@ -98,16 +98,22 @@ fn what_is_packed_runs_as_the_unit_says() {
     command.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "900000");
     let mut server = Server(command.spawn().expect("it starts"));
 
-    let said = || {
-        let mut buffer = [0; 512];
-        let length = systemd.recv(&mut buffer).expect("systemd is notified");
-        String::from_utf8_lossy(&buffer[..length]).into_owned()
+    let await_notice = |part: &str| {
+        let (began, mut buffer) = (Instant::now(), [0; 512]);
+        loop {
+            let length = systemd.recv(&mut buffer).expect("systemd is notified");
+            if String::from_utf8_lossy(&buffer[..length]).contains(part) {
+                return;
+            }
+            // The watchdog's notices keep the socket's timeout from expiring.
+            assert!(began.elapsed() < Duration::from_secs(60), "no notice has {part}");
+        }
     };
-    while !said().contains("READY=1") {}
+    await_notice("READY=1");
     assert_eq!(get(port, "/health/live"), "HTTP/1.1 200 OK");
-    while !said().contains("STATUS=Serving") {}
+    await_notice("STATUS=Serving");
     for _ in 0..3 {
-        while said() != "WATCHDOG=1" {}
+        await_notice("WATCHDOG=1");
     }
     // The server is not ready while its disk stalls, which happens on a busy machine.
     let began = Instant::now();
@@ -117,7 +123,7 @@ fn what_is_packed_runs_as_the_unit_says() {
     }
     let pid = server.0.id().to_string();
     assert!(Command::new("kill").arg(&pid).status().expect("it runs").success());
-    while !said().contains("STOPPING=1") {}
+    await_notice("STOPPING=1");
     assert!(server.0.wait().expect("it ends").success());
 
     let backup = at_root("/usr/share/starcite/starcite-backup");

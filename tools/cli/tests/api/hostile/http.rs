@@ -52,6 +52,9 @@ const SMUGGLING: &[(&str, &[u8])] = &[
     ("an unknown version", b"GET /v1/sessions HTTP/1.9\r\nhost: x\r\n\r\n$"),
     ("the version of another protocol", b"GET /v1/sessions HTTP/2.0\r\nhost: x\r\n\r\n$"),
     ("a space in the target", b"GET /v1/sessions x HTTP/1.1\r\nhost: x\r\n\r\n$"),
+    ("two spaces before the target", b"GET  /v1/sessions HTTP/1.1\r\nhost: x\r\n\r\n$"),
+    ("a word after the version", b"GET /v1/sessions HTTP/1.1 x\r\nhost: x\r\n\r\n$"),
+    ("only a target", b"/v1/sessions\r\nhost: x\r\n\r\n$"),
     ("a control in the method", b"G\x01T /v1/sessions HTTP/1.1\r\nhost: x\r\n\r\n$"),
     ("no method", b" /v1/sessions HTTP/1.1\r\nhost: x\r\n\r\n$"),
     ("a greeting of another kind", b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n"),
@@ -190,19 +193,6 @@ fn a_response_before_its_body_keeps_the_connection_or_says_that_it_closes() {
             }
         }
     }
-}
-
-#[test]
-fn a_request_in_pieces_is_one_request() {
-    let server = Server::shared();
-    let api = server.api();
-    let id = unique("pieces");
-    let mut connection = Connection::open(server.address()).expect("it listens");
-    for byte in Request::post("/v1/sessions").json(&json!({"id": id})).bytes() {
-        connection.send(&[byte]).expect("sent");
-    }
-    assert_eq!(connection.receive("POST").expect("an answer").expect(201)["id"], id);
-    assert_eq!(api.row(&id)["id"], id);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Many clients at once: item 19 of the checklist.
+//! Many clients at once.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Barrier};
@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::harness::server::{Server, alone};
 use crate::harness::session::{loose, numbered, unique};
+use crate::harness::wait::until;
 
 const WRITERS: u64 = 16;
 
@@ -122,9 +123,7 @@ fn b19_expected_seq_admits_one_winner_per_seq() {
             // All writers wait for the winner of a round, because an append without `expected_seq`
             // would disturb the next one.
             let next = format!("/v1/sessions/{id}/events?cursor={head}&limit=1");
-            while api.get(&next).expect(200)["events"] == json!([]) {
-                thread::yield_now();
-            }
+            until("the round has a winner", || api.get(&next).expect(200)["events"] != json!([]));
         }
         wins
     });
