@@ -4,6 +4,9 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+/// Selects every test. Without these flags, cargo builds only the product and its quick tests.
+pub(crate) const ALL_TESTS: [&str; 2] = ["--workspace", "--all-targets"];
+
 /// The command for cargo with these arguments.
 pub(crate) fn command(root: &Path, words: &[&str]) -> Command {
     let program = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());

@@ -49,8 +49,8 @@ use crate::tier::Tier;
 
 const USAGE: &str = "\
 cargo xtask check       format, clippy, tidy and the libraries' tests, while you work
-cargo xtask ci          format, clippy, tidy and all of `cargo test`; installs nothing
-cargo xtask full        the tests that `cargo test` ignores: slow ones, browsers, clients,
+cargo xtask ci          format, clippy, tidy and all tests that are not ignored; installs nothing
+cargo xtask full        the ignored tests: slow ones, browsers, clients,
                         PostgreSQL, S3, drills, upgrades and sabotage; --install lets it install
                         system packages, --old BINARY names the released server, and --no-sabotage
                         leaves out the search for deliberate bugs

@@ -29,7 +29,7 @@ pub(crate) fn command(root: &Path, may_install: bool) -> Result<Command, String>
         cargo::run(&mut cargo::command(root, &INSTALL))?;
     }
     let list = ["nextest", "list", "--list-type=binaries-only", "--message-format=json"];
-    let binaries = cargo::output(&mut cargo::command(root, &list))?;
+    let binaries = cargo::output(cargo::command(root, &list).args(cargo::ALL_TESTS))?;
     let file = cargo::target(root).join("test-binaries.json");
     fs::write(&file, binaries).map_err(|error| format!("{}: {error}", file.display()))?;
     let mut command = cargo::command(root, &["nextest", "run", "--binaries-metadata"]);

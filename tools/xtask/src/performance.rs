@@ -38,7 +38,7 @@ pub(crate) fn run(root: &Path, names: &[&str]) -> Result<(), String> {
         return Err(format!("the page has no section `{name}`, only {}", known.join(", ")));
     }
     let machine = machine()?;
-    cargo_with(root, &["build", "--release"], &[])?;
+    cargo_with(root, &["build", "--release", "--workspace"], &[])?;
     let mut bench = Bench::new(root)?;
     rewrite(root, MACHINE, &machine)?;
 

@@ -1,6 +1,7 @@
 //! Code rules that neither the compiler nor clippy checks. A finding names file, line and rule.
 
 mod cited_tests;
+mod harness;
 mod json_values;
 mod links;
 mod markdown;
@@ -117,6 +118,7 @@ pub(crate) fn check(files: &[File]) -> Vec<Finding> {
     order::check_sizes(files, &mut findings);
     links::check(files, &mut findings);
     cited_tests::check(files, &mut findings);
+    harness::check(files, &mut findings);
     edges(files, &mut findings);
     findings.0
 }

@@ -1,4 +1,4 @@
-//! The three tiers of the gate: `check` and `ci` run `cargo test`, and `full` what that ignores.
+//! The three tiers of the gate: `check` and `ci` run the quick tests, and `full` the ignored ones.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -43,8 +43,8 @@ pub(crate) struct Plan<'a> {
 pub(crate) fn run(root: &Path, tier: Tier, words: &[&str]) -> Result<(), String> {
     let plan = Plan::parse(tier, words)?;
     match tier {
-        Tier::Check if plan.names.is_empty() => plan.test(root, &["test", "--lib"]),
-        Tier::Check | Tier::Ci => plan.test(root, &["test"]),
+        Tier::Check if plan.names.is_empty() => plan.test(root, &["test", "--workspace", "--lib"]),
+        Tier::Check | Tier::Ci => plan.test(root, &test_all()),
         Tier::Full => plan.test_ignored(root),
     }
 }
@@ -95,7 +95,7 @@ impl<'a> Plan<'a> {
         let mut stages = Vec::new();
         let mut command =
             times::measure(&mut stages, "build", || nextest::command(root, self.may_install))?;
-        let mut all = selection::list(root, &["test", "--tests"])?;
+        let mut all = selection::list(root, &test_all())?;
         if self.has_sabotage {
             all.push(sabotage::NAME.to_owned());
         } else {
@@ -166,6 +166,10 @@ impl<'a> Plan<'a> {
     }
 }
 
+fn test_all() -> Vec<&'static str> {
+    [&["test"][..], &cargo::ALL_TESTS].concat()
+}
+
 /// A filter of nextest that leaves out the tests whose prerequisite a machine may lack, and prints
 /// their names. All other tests fail without theirs.
 fn runnable(files: &[tree::File], released: Option<&Path>) -> String {
@@ -188,7 +192,7 @@ fn runnable(files: &[tree::File], released: Option<&Path>) -> String {
 
 /// Tests the examples and the links of the code's documentation.
 fn document(root: &Path) -> Result<(), String> {
-    let mut command = cargo::command(root, &["test", "--doc", "--quiet"]);
+    let mut command = cargo::command(root, &["test", "--workspace", "--doc", "--quiet"]);
     command.env("RUSTDOC", root.join("tools/xtask/rustdoc"));
     cargo::output(command.env("DOC_DIR", cargo::target(root).join("doc"))).map(drop)
 }

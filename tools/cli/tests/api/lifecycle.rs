@@ -1,7 +1,5 @@
 //! The topic `lifecycle`: item 15 of the checklist, on one node and on several.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
 
 use crate::harness::SHORT_TIMER;
@@ -39,27 +37,6 @@ impl Phoenix {
             }
         }
         found
-    }
-
-    /// Waits until the topic has reported each of these new sessions once. Those of different
-    /// groups arrive in any order. Returns false if the topic ends first; clients then join again.
-    pub(crate) fn hears_of_all(&mut self, sessions: &[String]) -> bool {
-        let mut heard: BTreeMap<&str, Vec<Value>> =
-            sessions.iter().map(|id| (id.as_str(), Vec::new())).collect();
-        while heard.values().any(|kinds| kinds.len() < 2) {
-            let push = self.hear();
-            if push[3] == "phx_error" {
-                return false;
-            }
-            let change = &push[4]["event"];
-            let id = change["session_id"].as_str().expect("an id");
-            if let Some(kinds) = heard.get_mut(id) {
-                kinds.push(change["kind"].clone());
-            }
-        }
-        let made = ["session.activated", "session.created"];
-        assert!(heard.values().all(|kinds| *kinds == made), "{heard:?}");
-        true
     }
 
     /// Whether the next event reports this new session. Returns false if the topic ends; clients

@@ -1,5 +1,6 @@
 //! A client of Phoenix channels that sends and returns whole messages.
 
+use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -68,6 +69,27 @@ impl Phoenix {
         let push = self.hear();
         head(&push, &json!([join, null, topic, "events"]));
         push[4]["events"].as_array().expect("a list").clone()
+    }
+
+    /// Waits until the topic `lifecycle` has reported each of these new sessions once, in any
+    /// order. Returns false if the topic ends first; clients then join again.
+    pub(crate) fn hears_of_all(&mut self, sessions: &[String]) -> bool {
+        let mut heard: BTreeMap<&str, Vec<Value>> =
+            sessions.iter().map(|id| (id.as_str(), Vec::new())).collect();
+        while heard.values().any(|kinds| kinds.len() < 2) {
+            let push = self.hear();
+            if push[3] == "phx_error" {
+                return false;
+            }
+            let change = &push[4]["event"];
+            let id = change["session_id"].as_str().expect("an id");
+            if let Some(kinds) = heard.get_mut(id) {
+                kinds.push(change["kind"].clone());
+            }
+        }
+        let made = ["session.activated", "session.created"];
+        assert!(heard.values().all(|kinds| *kinds == made), "{heard:?}");
+        true
     }
 
     /// The close frame; other frames before it are skipped.

@@ -82,9 +82,10 @@ fn the_tests_of_each_crate_have_the_features_of_the_whole_workspace() {
 }
 
 #[test]
-fn the_demo_has_the_features_of_the_tests() {
-    let lines = differences(&resolve(&["--workspace"]), &["--workspace", "--edges=no-dev"]);
-    let advice = "`cargo test` would rebuild these after `cargo run`. Add them to tools/features";
+fn the_demo_and_plain_cargo_test_have_the_features_of_the_whole_workspace() {
+    let whole = resolve(&["--workspace"]);
+    let lines = [differences(&whole, &["--edges=no-dev"]), differences(&whole, &[])].concat();
+    let advice = "`cargo test` or the gate would build these again. Add them to tools/features";
     assert!(lines.is_empty(), "{}\n{advice}", lines.join("\n"));
 }
 

@@ -1,4 +1,5 @@
 mod cited_tests;
+mod harness;
 mod json_values;
 mod links;
 mod order;

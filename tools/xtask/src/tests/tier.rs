@@ -1,5 +1,6 @@
 use std::fs;
 
+use crate::manifest::Manifest;
 use crate::selection::{ignored_for, named};
 use crate::tier::{Plan, Tier};
 use crate::{root, tree};
@@ -33,7 +34,29 @@ fn tests_are_found_by_their_whole_reason() {
 }
 
 #[test]
-fn plain_cargo_test_covers_every_crate() {
-    let manifest = fs::read_to_string(root().expect("it exists").join("Cargo.toml"));
-    assert!(!manifest.expect("it is readable").contains("default-members"));
+fn the_gate_names_all_that_plain_cargo_test_omits() {
+    let files = tree::read(&root().expect("it exists")).expect("it is readable");
+    let text = |path: &str| &files.iter().find(|file| file.path == path).expect("it exists").text;
+    let (_, rest) = text("Cargo.toml").split_once("default-members = [").expect("it has them");
+    let (defaults, _) = rest.split_once(']').expect("the list ends");
+
+    let mut flags = Vec::new();
+    for file in &files {
+        let Some(folder) = file.path.strip_suffix("/Cargo.toml") else { continue };
+        let omitted = |table: &&str| table.lines().any(|line| line == "test = false");
+        let has_tests = !file.text.split("\n[").any(|it| it.starts_with("lib]") && omitted(&it));
+        if has_tests && !defaults.contains(&format!("\"{folder}\"")) {
+            flags.push(format!("-p starcite-{}", Manifest::parse(&file.text).name));
+        }
+        for table in file.text.split("\n[").filter(omitted) {
+            let name = table.strip_prefix("[test]]\nname = \"").and_then(|it| it.split('"').next());
+            flags.extend(name.map(|name| format!("--test {name}")));
+        }
+    }
+
+    assert!(flags.iter().any(|flag| flag == "--test faults"), "{flags:?}");
+    let script = fs::read_to_string(root().expect("it exists").join(".ci/run"));
+    let script = script.expect("it is readable");
+    flags.retain(|flag| !script.contains(flag));
+    assert!(flags.is_empty(), ".ci/run lacks {flags:?}");
 }

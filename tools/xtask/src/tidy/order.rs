@@ -15,7 +15,7 @@ type Layers = &'static [&'static [&'static str]];
 const ORDERS: &[(&str, Layers)] = &[
     (
         "tools/cli/tests/",
-        &[&["harness"], &["api", "cluster", "ecosystem", "program", "storage"], &["it"]],
+        &[&["harness"], &["api", "cluster", "ecosystem", "program", "storage"], &["it", "slow"]],
     ),
     (
         "tools/cli/src/",
