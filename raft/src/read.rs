@@ -80,16 +80,6 @@ impl Node {
     /// within an election timeout, on a leader when a quorum has answered or leadership is lost. A
     /// context must be unique for the node, also across restarts, since an answer may come late.
     pub fn read(&mut self, context: u64) {
-        // A rejoining node may have lost its vote for a later leader.
-        self.begin_read(context, self.rejoin.is_none());
-    }
-
-    /// The same for a leader that may not know requests which confirm it.
-    pub fn read_with_round(&mut self, context: u64) {
-        self.begin_read(context, false);
-    }
-
-    fn begin_read(&mut self, context: u64, confirms: bool) {
         self.wake();
         if self.knows_all() {
             return self.complete_read(context, Some(self.log.committed()));
@@ -101,6 +91,8 @@ impl Node {
             RoleState::Follower if self.pending_reads.len() < READS_MAX => match self.leader {
                 Some(leader) => {
                     self.pending_reads.push(PendingRead { context, ticks: 0 });
+                    // A rejoining node may have lost its vote for a later leader.
+                    let confirms = self.rejoin.is_none();
                     self.send(leader, Body::ReadRequest { context, confirms });
                 }
                 None => self.complete_read(context, None),

@@ -69,11 +69,7 @@ pub enum Input {
     Peer { from: NodeId, message: PeerMessage },
     /// A connection from another node was made, or the last one broke: then its process has
     /// probably ended.
-    Link {
-        node: NodeId,
-        /// The version of the peer protocol on it; `None` if there is no connection.
-        protocol: Option<u16>,
-    },
+    Link { node: NodeId, is_connected: bool },
     /// Operators have changed their targets for the cluster.
     Targets(OperatorTargets),
     /// The node's data directory exceeds its bound.

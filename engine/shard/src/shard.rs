@@ -291,7 +291,7 @@ impl Shard {
             }
             Input::Disk(completion) => self.completed(completion, now),
             Input::Peer { from, message } => self.peer(from, message, now),
-            Input::Link { node, protocol } => self.link(node, protocol, now),
+            Input::Link { node, is_connected } => self.link(node, is_connected, now),
             Input::Targets(targets) => self.intent(targets, now),
             Input::Evict(order) => {
                 self.files.space.note_above_bound(now);

@@ -1,5 +1,6 @@
 mod cluster;
 mod disk;
+mod frozen;
 mod readers;
 mod redaction;
 mod sorting;

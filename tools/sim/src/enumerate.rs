@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! script    three nodes and a thousand appends; logs roll, are truncated, replaced by snapshots, rewritten;
-//!           checkpoints are converted to tables, and those are merged
+//!           tables are written and merged
 //! crash     what a crash may leave, at every boundary of every write, is opened and compared
 //! failing   every operation of a disk fails once, in every way, at every place of a script
 //! rot       every bit, length, sector and batch of a node's files is damaged
@@ -134,9 +134,6 @@ fn crashes_of(script: Script, share: Share) -> Report {
         if findings.is_empty() && !(has(|it| it.table_merges) && has(|it| it.table_reads)) {
             findings.push("the script merges or reads no table".to_owned());
         }
-        if findings.is_empty() && has(|it| it.chunks_repacked) != script.has_old_files() {
-            findings.push("a script must repack chunks exactly if it has old files".to_owned());
-        }
         let truth = findings.is_empty().then(|| player.truth());
         (player.summary(), findings, truth)
     });
@@ -204,7 +201,7 @@ fn failures_of(script: Script, share: Share) -> Report {
 }
 
 /// Damages every part of the files of two nodes: one was stopped before a later batch or a mark
-/// proved its newest batch, the other was idle. A third has old files, if the script has any.
+/// proved its newest batch, the other was idle.
 pub(crate) fn damages(seed: u64, share: Share) -> Report {
     let script = Script::new(seed, ROT_APPENDS);
     let player = play(script, NoWatch);
@@ -214,29 +211,19 @@ pub(crate) fn damages(seed: u64, share: Share) -> Report {
     let rests = player.trio.nodes.values().map(|node| (&node.options, &node.store.files));
     let rests = rests.filter_map(|(options, files)| DamagedFiles::new(options, files));
     let rests = rests.into_iter().find(DamagedFiles::is_proven);
-    let mut unconverted = player.unconverted.values();
-    let unconverted = unconverted.find_map(|(options, files)| DamagedFiles::new(options, files));
-    let mut nodes = vec![("in the middle", busy, &HARMS[..]), ("at rest", rests, &HARMS)];
-    if script.has_old_files() {
-        nodes.push((
-            "before the upgrade",
-            unconverted,
-            &[Harm::StateBit, Harm::StateCut, Harm::StateSector],
-        ));
-    }
-    for (name, damaged, harms) in nodes {
+    for (name, damaged) in [("in the middle", busy), ("at rest", rests)] {
         let Some(damaged) = damaged else {
             report.findings.push(format!("seed {seed}: no node stopped {name}"));
             continue;
         };
         report.lines.push(format!("damage, seed {seed}, a node {name}: {damaged}"));
-        damage(&damaged, harms, share, &mut report);
+        damage(&damaged, share, &mut report);
     }
     report
 }
 
-fn damage(damaged: &DamagedFiles, harms: &[Harm], share: Share, report: &mut Report) {
-    let pieces = harms.iter().flat_map(|harm| (0..PIECES).map(move |piece| (*harm, piece)));
+fn damage(damaged: &DamagedFiles, share: Share, report: &mut Report) {
+    let pieces = HARMS.iter().flat_map(|harm| (0..PIECES).map(move |piece| (*harm, piece)));
     let pieces: Vec<(Harm, u32)> = pieces.collect();
     let size = |number: u32| usize::try_from(number).expect("small");
     let done = each(share.threads, &pieces, |(harm, piece)| {

@@ -6,7 +6,6 @@ mod features;
 pub(crate) mod scenes;
 pub(crate) mod theme;
 
-use model::cluster::PEER_PROTOCOLS;
 use shard::timing::Timing;
 
 use crate::base::acts::Act;
@@ -69,11 +68,11 @@ pub(crate) struct Options {
     pub(crate) redactions: bool,
     /// How often an operator doubles the groups, at most.
     pub(crate) doublings: u8,
-    /// After how many thousandths of the safety phase the cluster records the newest protocol;
-    /// `None` for a cluster that begins with it.
-    pub(crate) upgrade: Option<u64>,
-    /// The protocol until then.
-    pub(crate) old_protocol: u16,
+    /// After how many thousandths of the safety phase an archive that gets the layout `packed`
+    /// switches to it; `None` for one that begins with it.
+    pub(crate) switch: Option<u64>,
+    /// Whether a process has the operators' targets before its first turn.
+    pub(crate) starts_with_targets: bool,
     /// Whether an archive gets the layout `packed`.
     pub(crate) is_packed: bool,
     /// Whether a second cluster competes for the archive, and a third restores a packed archive.
@@ -186,14 +185,9 @@ impl Options {
         }
     }
 
-    /// Microseconds from the start until the planned upgrade; 0 if there is none.
-    pub(crate) fn upgrade_micros(&self) -> u64 {
-        self.safety * self.upgrade.unwrap_or(0) / 1_000
-    }
-
-    /// Microseconds from the start until the cluster has recorded a protocol.
-    pub(crate) fn micros_until(&self, protocol: u16) -> u64 {
-        if protocol <= self.old_protocol { 0 } else { self.upgrade_micros() }
+    /// Microseconds from the start until the planned switch; 0 if there is none.
+    pub(crate) fn switch_micros(&self) -> u64 {
+        self.safety * self.switch.unwrap_or(0) / 1_000
     }
 
     /// Whether any client deletes sessions.
@@ -254,8 +248,8 @@ impl Options {
             workers: 0,
             zones: 0,
             doublings: 0,
-            upgrade: None,
-            old_protocol: PEER_PROTOCOLS.0,
+            switch: None,
+            starts_with_targets: false,
             is_packed: false,
             drill: false,
             expiries: false,
@@ -322,7 +316,6 @@ impl Options {
             "features" if value == "some" => *self = Options::of(self.seed),
             "features" if value == "all" => self.add_all_features(),
             "cache" if value.parse::<u64>().is_ok() => self.cache = value.parse().ok(),
-            "files" if value == "old" => self.begin_with_old_files(),
             "damage" if matches!(value, "on" | "none") => self.spreads_damage = value == "on",
             "ailment" if value == "none" => self.illness = None,
             "ailment" if value == "on" => self.change_illness(|_| {}),
@@ -336,7 +329,7 @@ impl Options {
                 let role = found.ok_or(format!("{text}: no such role"))?.0;
                 self.change_illness(|illness| illness.role = role);
             }
-            "upgrade" => self.upgrade = Some(number()?.min(1_000)),
+            "switch" => self.switch = Some(number()?.min(1_000)),
             "theme" => {
                 let found = Theme::ALL.iter().find(|theme| theme.name() == value);
                 let theme = *found.ok_or(format!("{text}: no such theme"))?;

@@ -274,7 +274,7 @@ impl World {
             Event::Nemesis => self.strike(),
             Event::CutAudit { left } => self.audit_cut(left),
             Event::Double => self.double(),
-            Event::Upgrade => self.spread_intent(),
+            Event::Switch => self.spread_intent(),
             Event::Operation(operation) => self.operation(&operation),
             Event::FaultEnd(end) => self.end_fault(end),
             Event::Intent { node } => self.tell_intent(node),
@@ -358,8 +358,7 @@ impl World {
 
     fn link(&mut self, to: usize, node: NodeId, up: bool) {
         for shard in 0..self.nodes[to].shards {
-            let protocol = up.then_some(model::cluster::PEER_PROTOCOLS.1);
-            self.input(to, shard, Input::Link { node, protocol });
+            self.input(to, shard, Input::Link { node, is_connected: up });
         }
     }
 
@@ -486,11 +485,6 @@ impl World {
         if let PeerMessage::Raft { group, message } = &message {
             observe::said(&mut self.checker, group.0, message, &mut self.counters);
             self.check_vote_against_summary(node, *group, message);
-        }
-        if let PeerMessage::Pulse(pulse) = &message
-            && pulse.vitals.is_some()
-        {
-            assert!(self.has_recorded(model::cluster::PROTOCOL_7), "an older node has no vitals");
         }
         let lane = match &message {
             PeerMessage::Raft { .. }

@@ -2,7 +2,7 @@
 //! which groups. `leadership` transfers leaderships accordingly, and `members` changes the members
 //! of groups.
 
-use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_6, ZoneTag};
+use model::cluster::{DataNode, NameTag, ZoneTag};
 use model::doubling::Doublings;
 use model::ids::GroupId;
 
@@ -28,8 +28,6 @@ pub struct OperatorTargets {
     /// The groups that operators want a certain node to lead, ascending.
     pub preferred: Vec<(GroupId, NameTag)>,
     pub doublings: Doublings,
-    /// The peer protocol that all nodes speak and will speak.
-    pub protocol: u16,
 }
 
 impl OperatorTargets {
@@ -38,7 +36,6 @@ impl OperatorTargets {
         OperatorTargets {
             complete: true,
             write: cluster.write.clone(),
-            protocol: if cluster.is_alone() { PEER_PROTOCOLS.1 } else { PROTOCOL_6 },
             ..OperatorTargets::default()
         }
     }

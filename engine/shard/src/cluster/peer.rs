@@ -59,7 +59,7 @@ pub struct Pulse {
     /// Within how many intervals the receiver gets the next one: 1 if the two share a group, or the
     /// cluster is small.
     pub rounds: u8,
-    /// From protocol 7.
+    /// A node of 0.7.0 sends none until its cluster has recorded protocol 7.
     pub vitals: Option<Vitals>,
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_6, replicas};
+use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, replicas};
 use model::ids::{Duration, GroupId, Instant};
 
 use crate::cluster::peer::NeighbourStatus;
@@ -132,11 +132,11 @@ impl Responder<'_> {
 }
 
 /// Whether the other nodes could ever grant the request. `protocol` is the one that this node has
-/// seen recorded. With an older one, the other nodes may run a release that refuses this program.
-/// A newer one than this program's makes intact files look damaged. So does an incomplete copy.
+/// seen recorded, or 0. A newer one than this program's makes intact files look damaged. So does an
+/// incomplete copy.
 pub fn may_request(cluster: &Cluster, protocol: u16) -> bool {
     let others = cluster.write.iter().filter(|node| node.name != tag(cluster.own)).count();
-    (PROTOCOL_6..=PEER_PROTOCOLS.1).contains(&protocol)
+    protocol <= PEER_PROTOCOLS.1
         && !cluster.is_copy
         && FACTOR_MIN <= cluster.factor
         && needed_anywhere(&cluster.write, cluster.factor) <= others

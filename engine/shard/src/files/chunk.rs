@@ -40,7 +40,7 @@ pub(crate) const ENTRIES_PER_FRAME: usize = 1024;
 /// The format of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// All blocks are JSON. Releases before 0.3.0 read no other format.
+    /// All blocks are JSON. Releases before 0.3.0 wrote it, and a shard repacks it.
     Plain = 1,
     Packed = 2,
 }
@@ -90,10 +90,10 @@ pub fn read_block(
     Ok(Block::Plain(events))
 }
 
-pub(crate) fn put_header(out: &mut Vec<u8>, identity: LogIdentity, chunk: u64, format: Format) {
+pub(crate) fn put_header(out: &mut Vec<u8>, identity: LogIdentity, chunk: u64) {
     put_frame(out, |out| {
         out.put(HEADER_MAGIC);
-        out.put_u16(format as u16);
+        out.put_u16(Format::Packed as u16);
         out.put_u64(identity.log_id);
         out.put_u32(identity.shard.0);
         out.put_u64(chunk);

@@ -27,21 +27,15 @@ pub(crate) struct ChunkWriter {
     filter: Option<SessionFilter>,
     /// The sessions so far. One counts again if other blocks lie between its own.
     sessions: u64,
-    pub(crate) format: Format,
     shard: u32,
     compressor: Compressor,
     frame: Vec<u8>,
 }
 
 impl ChunkWriter {
-    pub(crate) fn create(
-        files: &mut FileSet,
-        number: u64,
-        format: Format,
-        origin: Origin,
-    ) -> ChunkWriter {
+    pub(crate) fn create(files: &mut FileSet, number: u64, origin: Origin) -> ChunkWriter {
         let (identity, mut frame) = (files.identity(), Vec::new());
-        put_header(&mut frame, identity, number, format);
+        put_header(&mut frame, identity, number);
         files.create(FileName::Chunk(number), origin);
         files.writer(FileName::Chunk(number)).put(&frame);
         let (entries, compressor, shard) = (Vec::new(), Compressor::default(), identity.shard.0);
@@ -52,7 +46,6 @@ impl ChunkWriter {
             directory: None,
             filter: None,
             sessions: 0,
-            format,
             shard,
             compressor,
             frame,
@@ -77,18 +70,9 @@ impl ChunkWriter {
     pub(crate) fn put(&mut self, files: &mut FileSet, session: &str, blocks: &[Block]) -> &[Entry] {
         assert!(self.is_open(), "the directory follows the blocks");
         let (known, file) = (self.entries.len(), files.writer(self.file()));
-        match (self.format, blocks) {
-            (Format::Plain, _) => {
-                blocks.iter().for_each(|block| self.put_plain(file, session, &block.to_events()));
-            }
-            (Format::Packed, [block]) if block.whole_pack().is_some() => {
-                self.put_as_it_is(file, session, block);
-            }
-            (Format::Packed, _) => {
-                Packing::repack(blocks)
-                    .iter()
-                    .for_each(|block| self.put_as_it_is(file, session, block));
-            }
+        match blocks {
+            [block] if block.whole_pack().is_some() => self.put_as_it_is(file, session, block),
+            _ => Packing::repack(blocks).iter().for_each(|it| self.put_as_it_is(file, session, it)),
         }
         &self.entries[known..]
     }
@@ -101,7 +85,7 @@ impl ChunkWriter {
         first: Seq,
         pack: &Pack,
     ) {
-        assert!(self.is_open() && self.format == Format::Packed, "the chunk takes packs");
+        assert!(self.is_open(), "the directory follows the blocks");
         self.put_block(files.writer(self.file()), (session, first), pack.events(), |out, _| {
             out.put_u32(0);
             out.put(pack.as_bytes());
@@ -194,7 +178,7 @@ impl ChunkWriter {
     /// refer to its blocks.
     pub(crate) fn adopt(&self, files: &mut FileSet) {
         assert_eq!(files.state(self.file()), FileState::Durable, "a named chunk exists");
-        let (format, directory) = (self.format, self.directory.expect("it was published"));
+        let (format, directory) = (Format::Packed, self.directory.expect("it was published"));
         files
             .chunks
             .add(self.number, ChunkMeta { format, directory, live: Some(self.block_bytes) });

@@ -30,7 +30,6 @@ use self::locks::{Lock, Locks, Token};
 use self::space::Space;
 use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId};
 use crate::files::checkpoint::{Head, covered};
-use crate::files::chunk::Format;
 use crate::files::file_writer::{FileState, FileWriter};
 use crate::state::machine::Machine;
 use crate::tables::table::Table;
@@ -50,9 +49,6 @@ pub(crate) struct FileSet {
     pub(crate) completed_at: Instant,
     identity: LogIdentity,
     segment_bytes: u64,
-    /// The format of new chunks. With plain ones, the shard writes the files of 0.2.0. Tests of
-    /// repacking and conversion create their old data in this way.
-    pub(crate) chunk_format: Format,
     next_number: u64,
     next_read: u64,
     open: BTreeMap<FileName, OpenFile>,
@@ -163,7 +159,6 @@ impl FileSet {
             completed_at: Instant::ZERO,
             identity,
             segment_bytes,
-            chunk_format: Format::Packed,
             next_number: newest + 1,
             next_read: FIRST_READ,
             open: BTreeMap::new(),
@@ -196,8 +191,7 @@ impl FileSet {
     pub(crate) fn writes_tables(&self, machine: &Machine, now: Now) -> bool {
         let needed = machine.session_bytes + self.segment_bytes;
         machine.residency.is_converted
-            || (self.chunk_format == Format::Packed
-                && self.convert_at <= now.monotonic
+            || (self.convert_at <= now.monotonic
                 && !self.space.lacks_checkpoint_room()
                 && self.space.has_free(needed))
     }

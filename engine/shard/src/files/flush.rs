@@ -30,7 +30,6 @@ use self::records::Records;
 pub(crate) use self::records::{PublishedTables, TablePlan};
 use crate::effect::FileName;
 use crate::files::checkpoint::{GroupMark, Head, mark_of, put_end, put_head};
-use crate::files::chunk::Format;
 use crate::files::chunk_writer::ChunkWriter;
 use crate::files::file_set::{FileSet, Origin};
 use crate::files::file_writer::FileState;
@@ -55,7 +54,6 @@ pub(crate) struct Plan {
     pub(crate) floor: LogFloor,
     pub(crate) groups: Vec<GroupMark>,
     pub(crate) leftovers: Vec<Leftover>,
-    pub(crate) format: Format,
     /// `None` if the checkpoint holds all sessions.
     pub(crate) tables: Option<TablePlan>,
     /// See [`StoredIn::replacing`](crate::files::checkpoint::StoredIn::replacing).
@@ -112,7 +110,7 @@ pub(crate) enum Progress {
 
 impl Flush {
     pub(crate) fn begin(machine: &mut Machine, files: &mut FileSet, plan: Plan) -> Flush {
-        let Plan { floor, groups, leftovers, format, tables, replacing } = plan;
+        let Plan { floor, groups, leftovers, tables, replacing } = plan;
         assert_eq!(machine.capture.number, 0, "no flush captures");
         assert!(groups.is_sorted_by_key(|mark| mark.group), "groups are looked up by search");
         let number = files.take_number();
@@ -125,7 +123,7 @@ impl Flush {
             cursor: None,
             deletion: None,
             later_frames: 0,
-            chunk: newest_chunk.map(|it| ChunkWriter::create(files, it, format, Origin::Local)),
+            chunk: newest_chunk.map(|it| ChunkWriter::create(files, it, Origin::Local)),
             compression: Compression::default(),
             slots: Vec::new(),
             records: None,
@@ -296,9 +294,7 @@ impl Flush {
         let chunk = self.chunk.as_mut().expect("a run begins only when events are in memory");
         let block = session.hot_block(run.first);
         assert!(block.first() == run.first && block.last() <= run.last, "the capture sealed it");
-        if chunk.format == Format::Packed
-            && let Some(pack) = self.compression.take(files, run, session)
-        {
+        if let Some(pack) = self.compression.take(files, run, session) {
             let counts = |pack: &Pack| (pack.events(), pack.text_bytes());
             assert_eq!(block.whole_pack().map(counts), Some(counts(&pack)), "it is this block");
             chunk.put_compressed(files, run.id.as_str(), run.first, &pack);
@@ -312,10 +308,7 @@ impl Flush {
         }
 
         run.first = block.last().next();
-        let work = match chunk.format {
-            Format::Plain => block.json_bytes(),
-            Format::Packed => block.held_bytes(),
-        };
+        let work = block.held_bytes();
         let entries = chunk.put(files, run.id.as_str(), &[block]);
         self.slots.extend(entries.iter().map(|_| run.slot));
         work

@@ -30,7 +30,7 @@ use std::fmt::Debug;
 
 use histories::dice::noise;
 use model::api::{Appended, Reply, TailMessage, TailOpen};
-use model::cluster::{MemberId, NameTag, PEER_PROTOCOLS};
+use model::cluster::{MemberId, NameTag};
 use model::command::Command;
 use model::ids::{Duration, Instant, Micros, Now, Placement, Seq, ShardId};
 use model::request::{Query, Request};
@@ -88,8 +88,6 @@ pub(super) struct Net {
     /// The seconds by which the wall clocks of some nodes are ahead.
     clock_errors: BTreeMap<NodeId, i64>,
     next: u64,
-    /// The protocol that the cluster has recorded. All targets carry it.
-    pub(super) protocol: u16,
 }
 
 pub(super) fn node(name: u32, life: u32) -> NodeId {
@@ -145,7 +143,6 @@ impl Net {
             clock_errors: BTreeMap::new(),
             next: 1,
             most_new_sessions: 0,
-            protocol: PEER_PROTOCOLS.1,
         };
         for own in founders() {
             net.add(options(own, groups, hot_bytes_max), FakeDisk::default());
@@ -162,8 +159,8 @@ impl Net {
         self.give(own, Input::Targets(OperatorTargets::of(&self.nodes[&own].options.cluster)));
         let up: Vec<NodeId> = self.alive().filter(|other| *other != own).collect();
         for other in up {
-            self.give(own, Input::Link { node: other, protocol: Some(PEER_PROTOCOLS.1) });
-            self.give(other, Input::Link { node: own, protocol: Some(PEER_PROTOCOLS.1) });
+            self.give(own, Input::Link { node: other, is_connected: true });
+            self.give(other, Input::Link { node: own, is_connected: true });
         }
     }
 
@@ -177,7 +174,7 @@ impl Net {
         machine.disk.crash();
         self.wire.retain(|(from, to, _)| *from != node && *to != node);
         for other in self.alive().collect::<Vec<_>>() {
-            self.give(other, Input::Link { node, protocol: None });
+            self.give(other, Input::Link { node, is_connected: false });
         }
     }
 
@@ -187,10 +184,7 @@ impl Net {
         self.add(options, disk);
     }
 
-    pub(super) fn give(&mut self, node: NodeId, mut input: Input) {
-        if let Input::Targets(targets) = &mut input {
-            targets.protocol = self.protocol;
-        }
+    pub(super) fn give(&mut self, node: NodeId, input: Input) {
         let now = self.now_at(node);
         if let Some(shard) = &mut self.nodes.get_mut(&node).unwrap().shard {
             shard.step(input, now);

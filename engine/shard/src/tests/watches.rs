@@ -102,7 +102,7 @@ fn a_watch_that_falls_behind_ends() {
     for number in 0..=fit {
         let metadata = format!("{{\"a\":\"{}\"}}", "x".repeat(ROW_BYTES)).into();
         let (session, creator) = (id(&format!("s{number}")), Principal::service());
-        world.answer(Command::Create(Create { session, title: None, metadata, creator, at: 0 }));
+        world.answer(Create { session, title: None, metadata, creator, at: 0 });
         let messages = world.clients.tails.remove(&quick).unwrap();
         let bytes = messages.iter().map(TailMessage::window_bytes).sum();
         world.shard.step(Input::Client(ToShard::Credit { tail: quick, bytes }), world.now);

@@ -8,6 +8,7 @@ use std::ops::Range;
 use model::aligned::AlignedBuffer;
 use model::api::{Appended, Event, Reply, TailMessage, TailOpen};
 use model::command::{Append, Command, Create, Dedupe, Principal, Producer};
+use model::creation::CreateSession;
 use model::ending::NumberedLife;
 use model::error::Code;
 use model::ids::{Duration, GroupId, Instant, Micros, Now, Placement, Seq, SessionId, ShardId};
@@ -16,7 +17,6 @@ use model::request::Request;
 use raft::NodeId;
 
 use crate::cluster::Cluster;
-use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{
     ArchiveCompare, ArchiveRead, Clients, Compared, Completion, Disk, DiskOp, Effect, EraseError,
     EraseStep, Erased, FileName, FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket,
@@ -26,9 +26,6 @@ use crate::files::chunk::erase_blocks;
 use crate::shard::{Options, Shard};
 use crate::start::recovery::{self, Files};
 use crate::wal::end;
-
-/// The protocol with which a shard writes the files of 0.2.0.
-pub(super) const OLD_FILES: u16 = 0;
 
 pub(super) const SEGMENT_BYTES: u64 = 64 * 1024;
 /// A server's default.
@@ -377,15 +374,15 @@ impl World {
     }
 
     pub(super) fn of(options: Options) -> World {
-        let mut disk =
-            FakeDisk { segment_bytes: Some(options.segment_bytes), ..FakeDisk::default() };
-        let shard = open(options.clone(), &mut disk).expect("an empty disk opens");
-        let mut world = World::with(shard, disk, options);
+        let disk = FakeDisk { segment_bytes: Some(options.segment_bytes), ..FakeDisk::default() };
+        let mut world = World::on(disk, options);
         world.run();
         world
     }
 
-    fn with(shard: Shard, disk: FakeDisk, options: Options) -> World {
+    /// A shard on a disk, before its first turn.
+    pub(super) fn on(mut disk: FakeDisk, options: Options) -> World {
+        let shard = open(options.clone(), &mut disk).expect("the disk is intact");
         let now =
             Now { monotonic: Instant::from_micros(1_000_000), wall: Micros(1_700_000_000_000_000) };
         let clients = FakeClients::default();
@@ -403,19 +400,12 @@ impl World {
     pub(super) fn reopen(self) -> World {
         let World { mut disk, options, .. } = self;
         disk.crash();
-        let shard = open(options.clone(), &mut disk).expect("a crash leaves an explicable disk");
-        World::with(shard, disk, options)
+        World::on(disk, options)
     }
 
     /// The digest of the first group.
     pub(super) fn digest(&self) -> u64 {
         self.shard.digest(GroupId(0), &self.disk).unwrap().1
-    }
-
-    /// Has the cluster record a protocol. A single node begins with the newest.
-    pub(super) fn speak(&mut self, protocol: u16) {
-        let targets = OperatorTargets { protocol, ..OperatorTargets::of(&self.options.cluster) };
-        self.shard.step(Input::Targets(targets), self.now);
     }
 
     /// A restart from a checkpoint that has all sessions.
@@ -548,14 +538,18 @@ pub(super) fn id(name: &str) -> SessionId {
     SessionId::new(name).unwrap()
 }
 
+/// A session of the service, without title and metadata.
+pub(super) fn blank(name: &str) -> Create {
+    let (session, creator) = (id(name), Principal::service());
+    Create { session, title: None, metadata: "{}".into(), creator, at: 0 }
+}
+
+pub(super) fn creation(session: impl Into<CreateSession>) -> Command {
+    Command::CreateSession(Box::new(session.into()))
+}
+
 pub(super) fn create(name: &str) -> Command {
-    Command::Create(Create {
-        session: id(name),
-        title: None,
-        metadata: "{}".into(),
-        creator: Principal::service(),
-        at: 0,
-    })
+    creation(blank(name))
 }
 
 /// An append whose content is `text`.

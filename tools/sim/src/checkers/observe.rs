@@ -35,7 +35,6 @@ pub(crate) fn said(
                             counters.reach(Reached::ExpiryTakenBack);
                         }
                         Ok(C::CreateSession(_)) => counters.reach(Reached::CreatedInFormat4),
-                        Ok(C::Create(_)) => counters.reach(Reached::CreatedInOlderFormat),
                         Ok(C::Append(_)) => counters.reach(Reached::PlainCommand),
                         // The receiver and each start validate the packed form.
                         Err(_) => counters.reach(Reached::PackedCommand),

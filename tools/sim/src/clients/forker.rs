@@ -223,10 +223,7 @@ impl Forker {
             }
             (
                 _,
-                Code::EventStoreBackpressure
-                | Code::RaftUnavailable
-                | Code::ClusterUpgrading
-                | Code::ArchiveReadUnavailable,
+                Code::EventStoreBackpressure | Code::RaftUnavailable | Code::ArchiveReadUnavailable,
             ) => {}
             _ => self.fault(&format!("refused with {code:?}")),
         }

@@ -317,10 +317,7 @@ impl Worker {
     fn note_refusal(&mut self, refusal: &Refusal) {
         let may_pass = matches!(
             refusal.code,
-            Code::EventStoreBackpressure
-                | Code::RaftUnavailable
-                | Code::ClusterUpgrading
-                | Code::ArchiveReadUnavailable
+            Code::EventStoreBackpressure | Code::RaftUnavailable | Code::ArchiveReadUnavailable
         );
         if !may_pass {
             self.fault(&format!("{:?} refused with {:?}", self.step, refusal.code));

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use model::api::{TailMessage, TailOpen};
-use model::cluster::PEER_PROTOCOLS;
 use model::ids::{GroupId, Now, Seq, SessionId};
 use raft::{Body, Entry, EntryId, Index, Message, NodeId, Term};
 use shard::effect::{DiskOp, Effect, FromShard, Input, TailId, ToShard};
@@ -47,8 +46,7 @@ impl Puppet {
 
     /// Takes over a shard that was just opened.
     pub(crate) fn with(mut shard: Shard, files: Files, options: &Options, now: Now) -> Puppet {
-        let targets = OperatorTargets::of(&options.cluster);
-        shard.step(Input::Targets(OperatorTargets { protocol: PEER_PROTOCOLS.1, ..targets }), now);
+        shard.step(Input::Targets(OperatorTargets::of(&options.cluster)), now);
         let store = Store::new(files, options.segment_bytes);
         let own = options.cluster.own;
         Puppet { shard, store, said: Vec::new(), own, now, tails: BTreeMap::new(), next: 1 }

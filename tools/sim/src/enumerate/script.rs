@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use histories::history::{Op, digest, fragment};
 use model::api::{EventsPage, Reply};
-use model::cluster::PEER_PROTOCOLS;
 use model::command::{Append, Create, Dedupe, Principal, Producer};
 use model::error::Code;
 use model::ids::{Placement, Seq, SessionId};
@@ -19,7 +18,6 @@ use crate::enumerate::ledger::{Fold, Ledger};
 use crate::enumerate::trio::{Size, Trio, Watch, dawn, founders, node, options};
 use crate::enumerate::truth::Truth;
 use crate::machines::files::Files;
-use crate::machines::node::OLD_FILES;
 
 /// Number of sessions in a script, and of producers for each.
 const SESSIONS: usize = 12;
@@ -63,11 +61,6 @@ impl Script {
         script.size.sabotage = Some(sabotage);
         script
     }
-
-    /// Whether the nodes write the files of 0.2.0 in the first half.
-    pub(crate) fn has_old_files(self) -> bool {
-        self.seed.is_multiple_of(2)
-    }
 }
 
 /// An operation between the appends.
@@ -90,13 +83,10 @@ enum Operation {
     Replace,
     /// Wait until the new node is a full member.
     Join,
-    /// Record the newest protocol. Nodes with old files repack their chunks, and convert their
-    /// checkpoints to tables.
-    Upgrade,
 }
 
 /// The operations, each after this many thousandths of the appends.
-const OPERATIONS: [(u32, Operation); 20] = [
+const OPERATIONS: [(u32, Operation); 19] = [
     (40, Operation::Wait),
     (60, Operation::CutLeader),
     (64, Operation::Heal),
@@ -106,7 +96,6 @@ const OPERATIONS: [(u32, Operation); 20] = [
     (220, Operation::CutLast),
     (400, Operation::Heal),
     (450, Operation::Kill(0)),
-    (480, Operation::Upgrade),
     (500, Operation::Kill(1)),
     (540, Operation::KillAll),
     (600, Operation::Replace),
@@ -154,8 +143,6 @@ pub(crate) struct Player<W> {
     acked: Vec<Acked>,
     /// The nodes' files when the last append was acknowledged.
     pub(crate) busy: BTreeMap<NodeId, (Options, Files)>,
-    /// The same before the upgrade.
-    pub(crate) unconverted: BTreeMap<NodeId, (Options, Files)>,
 }
 
 /// Runs a script to its end.
@@ -179,9 +166,6 @@ impl<W: Watch> Player<W> {
     fn new(script: Script, watch: W) -> Player<W> {
         let turns = Dice::new(script.seed, Concern::Turns);
         let mut trio = Trio::new(watch, turns, dawn());
-        if script.has_old_files() {
-            trio.record_protocol(OLD_FILES);
-        }
         for own in founders() {
             trio.add(options(own, script.size), Files::default(), Ledger::default());
         }
@@ -195,8 +179,7 @@ impl<W: Watch> Player<W> {
         });
         let lanes = lanes.collect();
         let dice = Dice::new(script.seed, Concern::Client(0));
-        let (busy, unconverted) = Default::default();
-        Player { trio, script, dice, lanes, asked: 0, acked: Vec::new(), busy, unconverted }
+        Player { trio, script, dice, lanes, asked: 0, acked: Vec::new(), busy: BTreeMap::new() }
     }
 
     fn files(&self) -> BTreeMap<NodeId, (Options, Files)> {
@@ -317,10 +300,6 @@ impl<W: Watch> Player<W> {
         match operation {
             Operation::Wait => self.trio.pass(600),
             Operation::Join => self.wait(Player::has_members),
-            Operation::Upgrade => {
-                self.unconverted = self.files();
-                self.trio.record_protocol(PEER_PROTOCOLS.1);
-            }
             Operation::Heal => self.trio.cut.clear(),
             Operation::CutLast => drop(self.trio.cut.insert(self.last_node())),
             Operation::CutLeader => self.cut_leader(),
@@ -426,12 +405,11 @@ impl<W: Watch> Player<W> {
         let checkpoints = named(|name| matches!(name, FileName::Checkpoint(_)));
         let segments = self.trio.nodes.values().map(|member| &member.store.files.segments);
         let segments: u64 = segments.filter_map(|all| all.keys().max()).map(|n| n.0).sum();
-        let repacked = self.trio.count(|facts| facts.chunks_repacked);
         let merges = self.trio.count(|facts| facts.table_merges);
         format!(
             "{batches} batches in {segments} segments, {checkpoints} files of state; {replaced} \
              entries replaced, {again} written again, {taken} states taken over, \
-             {repacked} chunks repacked, {merges} merges of tables"
+             {merges} merges of tables"
         )
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::{Reply, TailMessage};
-use model::cluster::{MemberId, NameTag, PEER_PROTOCOLS};
+use model::cluster::{MemberId, NameTag};
 use model::ids::{Duration, Instant, Micros, Now, Placement, ShardId};
 use model::request::Request;
 use raft::{Body, NodeId, Role};
@@ -108,8 +108,6 @@ pub(crate) struct Trio<W> {
     pub(crate) cut: BTreeSet<NodeId>,
     /// Nodes whose process ends at their next log write, and how many sectors of it land.
     pub(crate) doomed: BTreeMap<NodeId, usize>,
-    /// The protocol that the cluster has recorded.
-    protocol: u16,
     /// The counts of the processes that have ended.
     ended: Vec<Facts>,
     pub(crate) now: Now,
@@ -185,7 +183,6 @@ impl<W: Watch> Trio<W> {
             wire: VecDeque::new(),
             cut: BTreeSet::new(),
             doomed: BTreeMap::new(),
-            protocol: PEER_PROTOCOLS.1,
             ended: Vec::new(),
             now: at,
             next: 1,
@@ -229,20 +226,11 @@ impl<W: Watch> Trio<W> {
             Err(what) => return self.findings.push(format!("{own} cannot open: {what}")),
         }
         for other in self.alive().into_iter().filter(|other| *other != own) {
-            self.give(own, Input::Link { node: other, protocol: Some(PEER_PROTOCOLS.1) });
-            self.give(other, Input::Link { node: own, protocol: Some(PEER_PROTOCOLS.1) });
+            self.give(own, Input::Link { node: other, is_connected: true });
+            self.give(other, Input::Link { node: own, is_connected: true });
         }
-        self.give_targets(own);
-    }
-
-    pub(crate) fn record_protocol(&mut self, protocol: u16) {
-        self.protocol = protocol;
-        self.alive().into_iter().for_each(|own| self.give_targets(own));
-    }
-
-    fn give_targets(&mut self, own: NodeId) {
         let targets = OperatorTargets::of(&self.nodes[&own].options.cluster);
-        self.give(own, Input::Targets(OperatorTargets { protocol: self.protocol, ..targets }));
+        self.give(own, Input::Targets(targets));
     }
 
     /// The sum of a count over all processes.
@@ -263,7 +251,7 @@ impl<W: Watch> Trio<W> {
         member.store.crash();
         self.wire.retain(|(from, to, _)| *from != own && *to != own);
         for other in self.alive() {
-            self.give(other, Input::Link { node: own, protocol: None });
+            self.give(other, Input::Link { node: own, is_connected: false });
         }
     }
 

@@ -97,7 +97,7 @@ impl Truth {
                 let home = Placement::new(size.groups, 1).founding_group(&session);
                 assert_eq!(home.0, *group, "a command is in its session's group");
                 match command {
-                    Command::Create(_) | Command::CreateSession(_) => {
+                    Command::CreateSession(_) => {
                         self.events.entry(session).or_default();
                     }
                     Command::Append(append) => {

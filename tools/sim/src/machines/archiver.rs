@@ -50,10 +50,10 @@ pub(crate) struct Setup {
     pub(crate) doublings: u8,
     /// Microseconds between two rounds or packs.
     pub(crate) interval: u64,
-    /// Whether the archive gets the layout `packed` with the upgrade.
+    /// Whether the archive gets the layout `packed` once the switch is due.
     pub(crate) is_packed: bool,
-    /// Whether the process starts after the upgrade.
-    pub(crate) is_upgraded: bool,
+    /// Whether the process starts after that time.
+    pub(crate) is_switch_due: bool,
     /// `None` unless the run has a second cluster.
     pub(crate) contest: Option<Rc<Contest>>,
 }
@@ -64,7 +64,7 @@ pub(crate) struct Archiver {
     setup: Setup,
     worker: Worker<Objects<Way>, Way>,
     board: Arc<StatusBoard>,
-    is_upgraded: Cell<bool>,
+    is_switch_due: Cell<bool>,
     checks: Checks,
 }
 
@@ -96,14 +96,14 @@ impl Archiver {
             linger: Duration::ZERO,
             erase_within: Duration::from_secs(6),
         };
-        let wants_packed = setup.is_packed && setup.is_upgraded;
+        let wants_packed = setup.is_packed && setup.is_switch_due;
         // A node with three shards stands for a large one, which has several copiers.
         let threads = Threads::for_cores(4 * setup.placement.shards() as usize);
         let (worker, board) =
             worker(&way, wants_packed, READ_CACHE.bytes_max, setup.holder, threads);
-        let is_upgraded = Cell::new(setup.is_upgraded);
+        let is_switch_due = Cell::new(setup.is_switch_due);
         let checks = Checks::default();
-        let archiver = Rc::new(Archiver { way, setup, worker, board, is_upgraded, checks });
+        let archiver = Rc::new(Archiver { way, setup, worker, board, is_switch_due, checks });
         let this = Rc::clone(&archiver);
         tasks.begin(async move { this.worker.maintain().await });
         for shard in 0..archiver.setup.placement.shards() {
@@ -127,7 +127,7 @@ impl Archiver {
         if archiver.setup.is_packed {
             tasks.begin(Rc::clone(&archiver).restore_promised());
             if !wants_packed {
-                tasks.begin(Rc::clone(&archiver).switch_with_upgrade());
+                tasks.begin(Rc::clone(&archiver).switch_when_due());
             }
         }
         archiver
@@ -142,19 +142,19 @@ impl Archiver {
         }
     }
 
-    /// Tells that the cluster has recorded its upgrade.
-    pub(crate) fn upgrade(&self) {
-        self.is_upgraded.set(true);
+    /// Tells that the switch is due.
+    pub(crate) fn allow_switch(&self) {
+        self.is_switch_due.set(true);
     }
 
     /// Switches the layout under the running archiver, as a node does that was restarted with
     /// other settings.
-    async fn switch_with_upgrade(self: Rc<Archiver>) {
+    async fn switch_when_due(self: Rc<Archiver>) {
         let objects = Objects::new(self.way.clone(), 4);
         loop {
             self.way.desk.rest(RECHECK).await;
             let status = self.board.status();
-            let is_due = self.is_upgraded.get() && status.layout == Some(Layout::V1);
+            let is_due = self.is_switch_due.get() && status.layout == Some(Layout::V1);
             if is_due && status.is_owner() {
                 // The next turn retries.
                 let _switched = objects.switch_to_packed().await;

@@ -241,8 +241,6 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) const SERVER_SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The time between two surveys for small chunks.
 pub(crate) const MERGE_PAUSE: Duration = Duration::from_millis(300);
-/// The protocol with which a shard writes the files of 0.2.0.
-pub(crate) const OLD_FILES: u16 = 0;
 
 /// The id of the logs that a node makes on empty disks.
 pub(crate) fn log_id(own: NodeId) -> u64 {

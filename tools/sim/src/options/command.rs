@@ -18,12 +18,11 @@ Options apply from left to right, to those that the seed has chosen.
   features=some|none      starts again: with the seed's subset of the features, or with none
   extras=none             starts again, also without theme, patches, lists, operators and ambushes
   theme=NAME              starts again, with faults that concentrate on one situation
-  features=all            every feature, membership changes, and the newest protocol from the start
+  features=all            every feature, membership changes, and the layout packed from the start
   FEATURE=on|none         archive packed drill deletions runs zones forks doublings contexts
                           imports reuse redactions expiries upkeep cache rollback resends
   cache=BYTES             the memory for idle sessions
-  upgrade=N               the oldest peer protocol for N thousandths of the safety phase
-  files=old               the files of 0.2.0 until that upgrade
+  switch=N                with packed=on, the layout v1 for N thousandths of the safety phase
   damage=on|none          damage on several nodes at once, after the audits
   ailment=on|none|NAME    one node stays ill after the audits: down full stuck-disk slow-disk
                           slow-network mute deaf broken-link narrow-link restart-loop no-archive

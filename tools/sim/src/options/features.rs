@@ -4,14 +4,13 @@ use crate::base::acts::Act;
 use crate::base::dice::{Concern, Dice};
 use crate::base::queue::MILLI;
 use crate::faults::ailment::{Ailment, Illness};
-use crate::machines::node::OLD_FILES;
 use crate::options::{Archiving, Options};
 
 /// The most nodes that a seed chooses.
 const NODES_MAX: usize = 7;
-/// The latest upgrade that a seed chooses, in thousandths of the safety phase. The new formats
+/// The latest switch that a seed chooses, in thousandths of the safety phase. The new layout
 /// should still meet faults.
-const UPGRADE_LATEST: u64 = 600;
+const SWITCH_LATEST: u64 = 600;
 
 /// A name, and the function that enables or disables the feature.
 type Feature = (&'static str, fn(&mut Options, bool, &mut Dice));
@@ -51,12 +50,10 @@ impl Options {
         for (name, _) in FEATURES {
             self.set_feature(name, dice.permille(share));
         }
-        // Most clusters write the current formats for most of their lives.
+        // Most archives keep their layout.
         if dice.permille(250) {
-            self.upgrade = Some(dice.below(UPGRADE_LATEST));
-            if dice.permille(500) {
-                self.begin_with_old_files();
-            }
+            self.switch = Some(dice.below(SWITCH_LATEST));
+            self.starts_with_targets = dice.permille(500);
         }
         self.spreads_damage = dice.permille(100);
         if dice.permille(50) {
@@ -94,7 +91,7 @@ impl Options {
         for (name, _) in FEATURES {
             self.set_feature(name, true);
         }
-        self.upgrade = None;
+        self.switch = None;
         if !self.acts.contains(&Act::Members) {
             self.acts.push(Act::Members);
             let mut dice = Dice::new(self.seed, Concern::Features);
@@ -102,11 +99,6 @@ impl Options {
             self.spare_nodes += spare_nodes;
             self.resize(self.nodes + spare_nodes);
         }
-    }
-
-    pub(super) fn begin_with_old_files(&mut self) {
-        self.old_protocol = OLD_FILES;
-        self.upgrade.get_or_insert(UPGRADE_LATEST);
     }
 }
 

@@ -13,21 +13,10 @@ fn check(report: Report) -> Report {
     report
 }
 
-/// Odd seeds write only the current formats.
-fn check_crashes(seed: u64) {
-    let report = check(crashes(seed, SHARE));
-    assert!(2_000 <= report.images, "{} images", report.images);
-}
-
 #[test]
 fn a_crash_leaves_what_was_written() {
-    check_crashes(1);
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_crash_during_the_conversion_of_old_files_leaves_what_was_written() {
-    check_crashes(2);
+    let report = check(crashes(1, SHARE));
+    assert!(2_000 <= report.images, "{} images", report.images);
 }
 
 #[test]

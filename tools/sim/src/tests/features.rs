@@ -48,15 +48,10 @@ fn scripts_meet_the_next_life_of_an_id() {
 }
 
 #[test]
-fn old_chunks_are_repacked_under_faults() {
+fn deletions_meet_crashes_and_full_disks() {
     reaches(
-        "extras=none deletions=on files=old faults=kill,power-cut,disk-full calm=1000 seconds=6",
-        &[
-            Reached::ChunkRepacked,
-            Reached::ConfirmedStep,
-            Reached::LaneApartRead,
-            Reached::ErasureAudited,
-        ],
+        "extras=none deletions=on faults=kill,power-cut,disk-full calm=1000 seconds=6",
+        &[Reached::ConfirmedStep, Reached::LaneApartRead, Reached::ErasureAudited],
     );
 }
 

@@ -29,8 +29,8 @@ fn a_few_seeds_pass() {
 }
 
 #[test]
-fn a_cluster_upgrades_from_protocol_6() {
-    passes("0 features=all upgrade=600 load=light seconds=3 damage=none");
+fn an_archive_switches_its_layout_under_all_features() {
+    passes("0 features=all switch=600 load=light seconds=3 damage=none");
 }
 
 #[test]
@@ -71,5 +71,5 @@ fn the_cluster_adapts_to_lasting_cuts() {
     passes(&format!("0 extras=none nodes=3 {cuts}"));
     // Such slow clients leave the groups idle.
     passes(&format!("1 extras=none nodes=3 {cuts} think=3000"));
-    passes(&format!("2 extras=none nodes=3 {cuts} think=3000 upgrade=1000"));
+    passes(&format!("2 extras=none nodes=3 {cuts} think=3000"));
 }

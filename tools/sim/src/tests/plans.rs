@@ -50,7 +50,7 @@ fn features(it: &Options) -> [bool; 19] {
         it.drill,
         it.upkeep,
         it.cache.is_some(),
-        it.upgrade.is_none(),
+        it.switch.is_none(),
         it.acts.contains(&Act::Members),
         it.expiries,
         it.rollback,

@@ -52,7 +52,7 @@ fn a_failing_disk_refuses_a_request() {
 /// The audit of a restore ignored that an event renews a TTL in the layout `v1`.
 #[test]
 fn an_event_renews_the_ttl_of_a_restored_session() {
-    let options = "extras=none nodes=1 archive=on packed=on drill=on expiries=on upgrade=1000 \
+    let options = "extras=none nodes=1 archive=on packed=on drill=on expiries=on switch=1000 \
                    faults=none think=500 seconds=6";
     reaches(options, &[Reached::RestoredTtlRenewed]);
 }

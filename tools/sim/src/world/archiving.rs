@@ -57,7 +57,7 @@ impl World {
             doublings: self.options.doublings,
             interval: archiving.interval,
             is_packed: self.options.is_packed,
-            is_upgraded: self.has_recorded(model::cluster::PEER_PROTOCOLS.1),
+            is_switch_due: self.is_switch_due(),
             contest: self.drill.as_ref().map(|drill| Rc::clone(&drill.contest)),
         };
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -209,7 +209,6 @@ impl World {
         for running in &process.shards {
             let facts = running.shard.facts();
             self.counters.reach_times(Reached::EvictedBytes, facts.evicted_bytes);
-            self.counters.reach_times(Reached::ChunkRepacked, facts.chunks_repacked);
             self.counters.reach_times(Reached::ErasedBytes, facts.erased_bytes);
             self.counters.reach_times(Reached::ErasurePostponed, facts.erasures_postponed);
             self.counters.reach_times(Reached::EvictionRefused, facts.evictions_refused);

@@ -103,8 +103,8 @@ pub(crate) enum Event {
     },
     /// An operator doubles the groups, or a node checks whether all have split.
     Double,
-    /// The cluster records the newest protocol.
-    Upgrade,
+    /// The archive is due for the layout `packed`.
+    Switch,
     /// A node receives the operators' targets.
     Intent {
         node: usize,
@@ -176,7 +176,7 @@ impl Event {
             Event::Task { node, .. } => (22, *node),
             Event::Store { node, .. } => (23, *node),
             Event::Double => (24, 0),
-            Event::Upgrade => (25, 0),
+            Event::Switch => (25, 0),
             Event::CutAudit { .. } => (26, 0),
             Event::Crash { node, .. } => (29, *node),
             Event::Replace { node } => (27, *node),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use histories::verdict::Kind;
-use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, ZoneTag, replicas};
+use model::cluster::{DataNode, NameTag, ZoneTag, replicas};
 use model::ids::GroupId;
 use raft::NodeId;
 use shard::effect::Input;
@@ -128,17 +128,8 @@ impl World {
         }
     }
 
-    /// The protocol that the cluster has recorded.
-    pub(crate) fn protocol(&self) -> u16 {
-        if self.has_recorded(PEER_PROTOCOLS.1) {
-            PEER_PROTOCOLS.1
-        } else {
-            self.options.old_protocol
-        }
-    }
-
-    pub(crate) fn has_recorded(&self, protocol: u16) -> bool {
-        self.options.micros_until(protocol) <= self.now().0
+    pub(crate) fn is_switch_due(&self) -> bool {
+        self.options.switch_micros() <= self.now().0
     }
 
     /// Sends the operators' current targets to a node.
@@ -151,12 +142,10 @@ impl World {
             draining: self.draining.iter().map(|node| self.nodes[*node].tag).collect(),
             preferred: Vec::new(),
             doublings: self.doubler.doublings,
-            protocol: self.protocol(),
         };
-        let process =
-            self.nodes[node].process.as_ref().filter(|_| self.has_recorded(PEER_PROTOCOLS.1));
+        let process = self.nodes[node].process.as_ref().filter(|_| self.is_switch_due());
         if let Some(archiver) = process.and_then(|process| process.archiver.as_ref()) {
-            archiver.upgrade();
+            archiver.allow_switch();
         }
         for shard in 0..self.nodes[node].shards {
             self.input(node, shard, Input::Targets(targets.clone()));

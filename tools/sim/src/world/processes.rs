@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use histories::verdict::Kind;
-use model::cluster::PROTOCOL_6;
 use model::ids::Duration;
 use shard::cluster::{Cluster, replacement};
 use shard::recovery::check_owner;
@@ -15,7 +14,7 @@ use crate::checkers::lists::ListChecker;
 use crate::machines::disk::End;
 use crate::machines::files::DAMAGED_TABLE;
 use crate::machines::node::{
-    Caller, FoundLog, FoundLogs, Frame, NodeCopy, OLD_FILES, Process, log_id, names_others, open,
+    Caller, FoundLog, FoundLogs, Frame, NodeCopy, Process, log_id, names_others, open,
 };
 use crate::options::TICK;
 use crate::world::World;
@@ -97,8 +96,7 @@ impl World {
         }
         self.queue.plan(now + 3 * MILLI, Event::LandLate { node });
         self.begin_archiving(node);
-        if self.options.old_protocol == OLD_FILES {
-            // Without targets, a shard writes the current files.
+        if self.options.starts_with_targets {
             self.tell_intent(node);
         } else {
             self.queue.plan(now + 2 * MILLI, Event::Intent { node });
@@ -120,16 +118,15 @@ impl World {
         }
     }
 
-    /// Handles a failed start, which only damage excuses. From protocol 6 on no operator helps,
-    /// and a damaged table must not cost the log.
+    /// Handles a failed start, which only damage excuses. No operator helps, and a damaged table
+    /// must not cost the log.
     fn cannot_open(&mut self, node: usize, what: String) {
-        let (is_upgraded, protocol) = (self.has_recorded(PROTOCOL_6), self.protocol());
         let (frame, this) = (self.frame(node), &self.nodes[node]);
         let is_own = this.disks.iter().zip(0..).all(|(disk, shard)| {
             check_owner(&disk.files, frame.options(this.shards, shard).identity()).is_ok()
         });
-        let may_replace = is_own && replacement::may_request(&frame.cluster, protocol);
-        let must_start = is_upgraded && (what.contains(DAMAGED_TABLE) || !may_replace);
+        let may_replace = is_own && replacement::may_request(&frame.cluster, 0);
+        let must_start = what.contains(DAMAGED_TABLE) || !may_replace;
         if must_start || !self.nodes[node].scarred {
             self.findings.add(Kind::CannotOpen, format!("node {node}: {what}"));
         }

@@ -110,8 +110,8 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     world.start_scripts();
     let safety = world.plan_faults();
     world.plan_doubling();
-    if world.options.upgrade.is_some() {
-        world.queue.plan(Time(world.options.upgrade_micros()), Event::Upgrade);
+    if world.options.switch.is_some() {
+        world.queue.plan(Time(world.options.switch_micros()), Event::Switch);
     }
     let past = world.keep_past(safety.saturating_sub(world.options.hush.unwrap_or(0)));
     if let Some(hush) = world.options.hush {

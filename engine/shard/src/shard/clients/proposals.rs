@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::api::Reply;
-use model::cluster::{MemberId, PEER_PROTOCOLS};
+use model::cluster::MemberId;
 use model::command::{Command, Encoder};
 use model::context::{Action, Change};
 use model::error::{Code, Refusal};
@@ -78,15 +78,11 @@ impl Shard {
                 Err(refusal) => return self.turn.replies.push((ticket, refusal.into())),
             };
         }
-        let (bytes, properties) = (command.bytes(), command.properties());
-        let (safety, since) = (properties.retry_safety, properties.since);
+        let (bytes, safety) = (command.bytes(), command.properties().retry_safety);
         if self.refuses_to_grow(&command) {
             return self.refuse(ticket, Code::EventStoreBackpressure);
         }
         let Some(growth) = self.growth(&command) else { return self.refuse_growth(ticket) };
-        if !self.all_nodes_speak(since) {
-            return self.refuse(ticket, Code::ClusterUpgrading);
-        }
         // A deletion frees room, so it needs none but a few bytes of the log.
         let frees = matches!(command, Command::Delete(_)) && self.proposals.has_place();
         if !(frees || self.admits(slot, &command, bytes)) || self.is_discarding(slot) {
@@ -174,12 +170,6 @@ impl Shard {
             at.0 += 1;
         }
         at
-    }
-
-    /// Whether every node knows the commands that came with a peer protocol: replicas must agree on
-    /// what an entry does. A group's present members are not enough: an older node could join.
-    pub(crate) fn all_nodes_speak(&self, protocol: u16) -> bool {
-        protocol <= self.targets.protocol.max(PEER_PROTOCOLS.0)
     }
 
     /// Whether there is room for a client's command of so many bytes.

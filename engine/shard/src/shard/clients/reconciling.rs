@@ -68,7 +68,7 @@ impl Shard {
         let What::Do(command) = &request.what else { return None };
         let is_free = match command {
             Command::Restore(_) | Command::Delete(_) => true,
-            // A restore asks with this command whether a session is complete.
+            // A restore on a node of 0.7.0 asks with this command whether a session is complete.
             Command::Import(part) => self.machine.is_complete(&part.session),
             // The notice is an event.
             Command::Redact(redact) => redact.notice.is_none(),

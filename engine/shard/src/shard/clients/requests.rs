@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use model::api::{Follow, GroupRow, GroupsPage, Reply, Unarchived, UnarchivedRow, Watch};
 use model::archived::LivesInArchive;
-use model::cluster::{MemberId, PROTOCOL_7};
+use model::cluster::MemberId;
 use model::command::{Command, Principal};
 use model::doubling::HashRange;
 use model::ending::{Delete, Deletion};
@@ -498,8 +498,7 @@ impl Shard {
             let round = self.queries.next_round;
             self.queries.next_round = round.wrapping_add(1);
             self.facts.read_rounds += 1;
-            let is_upgraded = self.all_nodes_speak(PROTOCOL_7);
-            self.groups[slot].ask_round(round, is_upgraded, now.monotonic);
+            self.groups[slot].ask_round(round, now.monotonic);
             self.wake(slot);
         }
     }

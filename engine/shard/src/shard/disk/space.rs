@@ -4,9 +4,7 @@
 use model::command::Command;
 use model::ids::{GroupId, Now};
 use model::intent::is_reserved;
-use model::limits::MERGED_CHUNKS_MIN;
 
-use crate::files::chunk::Format;
 use crate::shard::Shard;
 
 /// Whether a command leads to free space, and takes only a few bytes of the log itself.
@@ -30,14 +28,6 @@ impl Shard {
     pub fn is_full(&self) -> bool {
         self.files.space.no_space_to_write()
             && (self.log_writes.lacks_room || !self.has_disk_room())
-    }
-
-    /// Whether the shard may soon rewrite chunks or tables, and must know the free space for that.
-    pub fn needs_free_space(&self) -> bool {
-        0 < self.files.chunks.plain()
-            || self.machine.residency.is_converted
-            || self.files.chunk_format == Format::Packed
-            || MERGED_CHUNKS_MIN <= self.files.chunks.numbers().len()
     }
 
     /// Whether the disk has room for a client's write.

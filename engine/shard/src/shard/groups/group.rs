@@ -388,10 +388,10 @@ impl Group {
     }
 
     /// Starts a heartbeat round for the reads of this turn.
-    pub(crate) fn ask_round(&mut self, context: u64, is_upgraded: bool, now: Instant) {
+    pub(crate) fn ask_round(&mut self, context: u64, now: Instant) {
         let reads = std::mem::take(&mut self.gathering);
         self.rounds.push_back(Round { context, at: now, index: None, reads });
-        if is_upgraded { self.node.read(context) } else { self.node.read_with_round(context) }
+        self.node.read(context);
     }
 
     /// Ends a round. Returns its reads if the round failed.

@@ -1,7 +1,7 @@
 //! Transfers leaderships: to the nodes that operators prefer, and away from nodes that are being
 //! drained, are sick, have a broken link or have damaged records of the group.
 
-use model::cluster::{NameTag, PROTOCOL_6, PROTOCOL_7, replicas};
+use model::cluster::{NameTag, replicas};
 use model::ids::{Duration, GroupId, Now};
 use model::limits::{LEARNER_LAG_MAX, TRANSFERS_PER_SECOND};
 use raft::{NodeId, PeerState};
@@ -11,7 +11,6 @@ use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::sickness::Sickness;
 use crate::cluster::tag;
 use crate::cluster::transferee::{Candidate, LeaderView, choose_transferee};
-use crate::files::chunk::Format;
 use crate::shard::groups::group::Group;
 use crate::shard::{GroupSlot, Shard};
 
@@ -31,8 +30,6 @@ impl Shard {
         // Most targets only drain a node, and the placement takes a hash for each group and node.
         let moves = targets.write != self.targets.write
             || targets.doublings.complete != self.targets.doublings.complete;
-        self.files.chunk_format =
-            if targets.protocol < PROTOCOL_6 { Format::Plain } else { Format::Packed };
         let begins_drain = targets.drains(tag(own)) && !self.targets.drains(tag(own));
         self.targets = targets;
         for slot in self.groups.slots() {
@@ -76,8 +73,6 @@ impl Shard {
             || self.clock_error_seconds().is_some()
             || self.files.damage.lacks_keys
             || self.machine.lacks_pinned()
-            // An earlier release would return a damaged group to a node that accepts any.
-            || (self.has_table_damage() && !self.all_nodes_speak(PROTOCOL_7))
     }
 
     /// A group with damaged records here, of which no live voter is known to have all records. The

@@ -324,8 +324,7 @@ impl Compaction {
     /// Whether work that can wait may rewrite chunks. A start comes first: it needs the disk for
     /// the log. So does an eviction, since orders that come during a sweep are dropped.
     fn may_rewrite(&self, parts: &Parts, now: Now) -> bool {
-        parts.files.chunk_format == Format::Packed
-            && parts.wal.has_begun()
+        parts.wal.has_begun()
             && parts.is_log_read
             && (!parts.files.space.is_above_bound(now) || now.monotonic < self.backoff_until)
             && has_room_to_rewrite(parts)

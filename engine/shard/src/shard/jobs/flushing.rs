@@ -115,7 +115,6 @@ impl Flushing {
             floor,
             groups,
             leftovers: leftovers(parts),
-            format: parts.files.chunk_format,
             tables: parts.files.writes_tables(parts.machine, now).then(|| table_plan(parts)),
             replacing: unreplaced.map(|it| (it.group, it.file)),
         };

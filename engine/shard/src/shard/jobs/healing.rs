@@ -14,9 +14,9 @@
 //! Only a follower can take a snapshot, so the node stops leading each group that lacks
 //! records. It sends its request to all voters, which then transfer that leadership only to others.
 //!
-//! The node keeps its other leaderships, unless the page may have keys that serve all groups, the
-//! pinned records are not loaded yet, or the cluster has not recorded protocol 7. If no intact
-//! voter accepts leaderships, an affected group goes to one of them anyway.
+//! The node keeps its other leaderships, unless the page may have keys that serve all groups, or
+//! the pinned records are not loaded yet. If no intact voter accepts leaderships, an affected group
+//! goes to one of them anyway.
 //!
 //! During the snapshot the group applies nothing, but acknowledges entries and votes. It skips a
 //! split among the covered entries, so the child needs a snapshot of its own. The node keeps the

@@ -394,10 +394,10 @@ impl Repairs {
         if session_of(parts, &lost.session, lost.life).is_none() {
             return;
         }
-        let (format, files) = (parts.files.chunk_format, &mut parts.files);
+        let files = &mut parts.files;
         let Patch { chunk, replaced } = self.patch.get_or_insert_with(|| {
             let number = files.take_number();
-            let chunk = ChunkWriter::create(files, number, format, Origin::Remote);
+            let chunk = ChunkWriter::create(files, number, Origin::Remote);
             Patch { chunk, replaced: Vec::new() }
         });
         if chunk.is_open() && !files.is_full(chunk.file()) && replaced.len() < BLOCKS_PER_PATCH {

@@ -373,7 +373,7 @@ impl SnapshotInstall {
 
 impl Incoming {
     fn new(parts: &mut Parts, slot: GroupSlot, offer: Offer, now: Now) -> Box<Incoming> {
-        let (group, format) = (parts.groups[slot].id, parts.files.chunk_format);
+        let group = parts.groups[slot].id;
         let made_by = parts.options.placement.made_by(group);
         let range = HashRange {
             group,
@@ -400,7 +400,7 @@ impl Incoming {
             lock: parts.files.locks.acquire(Lock::Copying),
             download: Download::default(),
             fetch: Fetch::new(offer.from),
-            chunk: Some(ChunkWriter::create(parts.files, file, format, Origin::Remote)),
+            chunk: Some(ChunkWriter::create(parts.files, file, Origin::Remote)),
             replacement: Replacement::default(),
             heard_at: now.monotonic,
             told_at: now.monotonic,

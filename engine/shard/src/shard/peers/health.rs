@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::cluster::{NameTag, PROTOCOL_7};
+use model::cluster::NameTag;
 use model::ids::{Duration, Instant, Now};
 use raft::NodeId;
 
@@ -94,13 +94,13 @@ impl Shard {
     }
 
     /// The vitals for this round of pulses, without each receiver's echo.
-    pub(super) fn vitals(&self, now: Now) -> Option<Vitals> {
-        self.all_nodes_speak(PROTOCOL_7).then(|| Vitals {
+    pub(super) fn vitals(&self, now: Now) -> Vitals {
+        Vitals {
             sent_at: now.monotonic,
             echo: None,
             round_trip: self.health.round_trip,
             sync: self.health.syncs.longest(),
-        })
+        }
     }
 
     fn diagnose(&mut self, now: Now) {

@@ -388,7 +388,7 @@ impl Shard {
     }
 
     /// Handles a new connection from a node, or the loss of the last one.
-    pub(crate) fn link(&mut self, node: NodeId, protocol: Option<u16>, now: Now) {
+    pub(crate) fn link(&mut self, node: NodeId, is_connected: bool, now: Now) {
         if node == self.options.cluster.own {
             return;
         }
@@ -397,14 +397,14 @@ impl Shard {
         let was_draining = neighbour.is_draining();
         let silence =
             if neighbour.linked { now.monotonic.since(neighbour.seen) } else { Duration::ZERO };
-        (neighbour.linked, neighbour.seen) = (protocol.is_some(), now.monotonic);
+        (neighbour.linked, neighbour.seen) = (is_connected, now.monotonic);
         // The connection to it may come later than the one from it, and pulses are dropped until
         // then.
         neighbour.pace.hurry();
-        if protocol.is_some() && !was_linked {
+        if is_connected && !was_linked {
             self.health.record(node).restarts.note_start(now.monotonic);
         }
-        if protocol.is_none() {
+        if !is_connected {
             self.turn.notices.push_back(Notice::LinkLost(node));
             self.neighbours.full.nodes.remove(&node);
             let record = self.health.record(node);
@@ -560,7 +560,7 @@ impl Shard {
         for (node, neighbour) in self.neighbours.nodes.iter_mut().filter(|(_, it)| it.linked) {
             if let Some(rounds) = neighbour.pace.next_round(slow_rounds, is_news) {
                 let echo = neighbour.vitals.map(|it| it.echo(now.monotonic));
-                let vitals = vitals.map(|it| Vitals { echo, ..it });
+                let vitals = Some(Vitals { echo, ..vitals });
                 self.turn
                     .sends
                     .push((*node, PeerMessage::Pulse(Pulse { rounds, vitals, ..pulse })));

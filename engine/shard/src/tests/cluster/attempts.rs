@@ -1,14 +1,13 @@
 //! Forwarded commands that are bound to a term.
 
 use model::api::Reply;
-use model::command::Command;
 use model::error::{Code, Refusal};
 use model::ids::GroupId;
 use model::request::{Attempt, AttemptState, LeaderTerm, Query, Request};
 
 use crate::tests::cluster::Net;
 use crate::tests::state::ending::delete;
-use crate::tests::world::{append, create, id};
+use crate::tests::world::{append, blank, create, id};
 
 fn with_session() -> Net {
     let mut net = Net::new(1, 1 << 30);
@@ -91,7 +90,7 @@ fn an_attempt_that_has_left_the_log_is_not_lost() {
 #[test]
 fn only_the_attempt_that_has_created_a_session_gets_its_row() {
     let mut net = with_session();
-    let Command::Create(create) = create("t") else { panic!("a creation") };
+    let create = blank("t");
     let [winner, loser] = [1, 2].map(|it| next_attempt(&mut net, it));
     let created = net.call(&bound(create.clone(), winner));
     assert!(matches!(net.call(&bound(create, loser)), Reply::Refused(_)));
@@ -103,7 +102,7 @@ fn only_the_attempt_that_has_created_a_session_gets_its_row() {
 #[test]
 fn a_resent_change_does_not_reach_the_next_session_of_its_id() {
     let mut net = with_session();
-    let Command::Create(first) = create("t") else { panic!("a creation") };
+    let first = blank("t");
     let [creation, unnumbered] = [1, 2].map(|it| next_attempt(&mut net, it));
     let Reply::Session(row) = net.call(&bound(first, creation)) else { panic!("the id is free") };
     let numbered = Request::from(append("t", Some(("p", 1)), "x"));

@@ -4,7 +4,7 @@ use histories::dice::noise;
 use histories::stored_text;
 use model::api::Reply;
 use model::archived::{MarkPacked, PackedMark, Point};
-use model::cluster::{NameTag, PROTOCOL_6};
+use model::cluster::NameTag;
 use model::command::{Command, Create};
 use model::ids::{ArchiveId, Duration, GroupId, Seq};
 use model::limits::CLEANUP_INTERVAL;
@@ -18,14 +18,14 @@ use crate::tests::cluster::operators::targets;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
 use crate::tests::state::forks::fork_of;
-use crate::tests::world::{FakeDisk, SEGMENT_BYTES, create, id};
+use crate::tests::world::{FakeDisk, SEGMENT_BYTES, blank, create, creation, id};
 
 const EVENT_BYTES: usize = 2_000;
 
-fn record_upgrade(net: &mut Net) {
+fn give_complete_targets(net: &mut Net) {
     let write = (1..=3).map(|name| NameTag(name).into()).collect();
-    let (number, seq, complete, protocol) = (2, 2, true, PROTOCOL_6);
-    let targets = OperatorTargets { number, seq, complete, protocol, write, ..Default::default() };
+    let (number, seq, complete) = (2, 2, true);
+    let targets = OperatorTargets { number, seq, complete, write, ..Default::default() };
     for own in net.alive().collect::<Vec<_>>() {
         net.give(own, Input::Targets(targets.clone()));
     }
@@ -35,7 +35,7 @@ fn record_upgrade(net: &mut Net) {
 fn with_full_follower() -> (Net, NodeId) {
     let mut net = Net::new(1, 1 << 20);
     net.pass(2_000);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     for name in ["deleted", "kept", "busy"] {
         net.call(&create(name));
         net.append(name, &format!("<of {name}>{}", noise(0, 3 * EVENT_BYTES)));
@@ -95,7 +95,7 @@ const TREE: [&str; 4] = ["chat", "fork", "leaf", "sibling"];
 fn with_forks_at_full_follower(deleted: &[&str]) -> (Net, NodeId) {
     let mut net = Net::new(1, 1 << 20);
     net.pass(2_000);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     net.call(&create("busy"));
     let chat = net.call(&create("chat"));
     let write = |net: &mut Net, name| {
@@ -204,7 +204,7 @@ fn a_follower_with_a_full_log_collects_few_entries_while_it_does_not_hear_the_ot
 fn check_that_few_entries_wait(hears_other: bool) {
     let mut net = Net::new(1, 1 << 20);
     net.pass(15_000);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     net.call(&create("busy"));
     let (leader, full) = (net.leaders()[&0], net.follower());
     let other = founders().into_iter().find(|it| ![leader, full].contains(it)).unwrap();
@@ -238,7 +238,7 @@ fn check_that_few_entries_wait(hears_other: bool) {
 fn with_sparse_follower() -> (Net, NodeId, NodeId) {
     let mut net = Net::new(1, 1 << 20);
     net.pass(15_000);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     net.call(&create("busy"));
     net.append("busy", "stored");
     net.pass(500);
@@ -251,7 +251,7 @@ fn with_sparse_follower() -> (Net, NodeId, NodeId) {
     (disk.full_for_reserve, disk.reserved) = (true, 0);
     net.broken.insert((other, full));
     net.restart(full);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     (net, full, other)
 }
 
@@ -315,7 +315,7 @@ fn the_entries_of_other_groups_wait_also_with_a_whole_reserve_if_the_log_is_spar
 fn check_that_other_groups_wait(is_reserve_short: bool) {
     let mut net = Net::new(2, 1 << 20);
     net.pass(15_000);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     let leaders = net.leaders();
     let full = founders().into_iter().find(|own| !leaders.values().any(|it| it == own)).unwrap();
     let [deleted, other] = [0, 1].map(|group| {
@@ -360,7 +360,7 @@ fn a_follower_that_restarts_before_a_checkpoint_catches_up() {
     net.kill(full);
     net.disk(full).full = false;
     net.restart(full);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     check_that_it_catches_up(&mut net, full);
 }
 
@@ -375,7 +375,7 @@ fn no_entry_follows_an_early_deletion_after_a_restart() {
     let before = applied(&net);
     net.kill(full);
     net.restart(full);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     net.pass(3_000);
     assert!(
         net.shard(full).groups[GroupSlot(0)].replica.has_early_changes() && applied(&net) == before
@@ -393,7 +393,7 @@ fn a_follower_that_has_deleted_early_is_no_leader_and_still_counts_for_a_quorum(
     net.disk(full).full = false;
     net.pass(3_000);
     net.restart(others[0]);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     check_that_it_catches_up(&mut net, full);
 }
 
@@ -403,7 +403,7 @@ fn a_follower_with_early_changes_learns_of_its_removal() {
     delete_and_reuse(&mut net, full);
     net.add(options(node(4, 1), 1, 1 << 20), FakeDisk::default());
     let others: Vec<u32> = (1..=4).filter(|name| node(*name, 1) != full).collect();
-    net.tell_all(&OperatorTargets { protocol: PROTOCOL_6, ..targets(3, &others) });
+    net.tell_all(&targets(3, &others));
     net.pass(20_000);
     assert!(!net.shard(node(4, 1)).groups[GroupSlot(0)].node.membership().is_member(full));
     net.disk(full).full = false;
@@ -466,7 +466,7 @@ fn restart_behind_the_log(net: &mut Net, full: NodeId) {
     net.pass(12_000);
     net.disk(full).full = false;
     net.restart(full);
-    record_upgrade(net);
+    give_complete_targets(net);
     net.pass(3_000);
     assert!(!net.shard(full).no_space() && !net.shard(full).is_ready());
     net.holds = |_| false;
@@ -489,10 +489,10 @@ fn a_follower_without_room_for_a_snapshot_reports_that_and_frees_room() {
 fn with_record(bytes: usize) -> (Net, NodeId) {
     let mut net = Net::new(1, 1 << 20);
     net.pass(2_000);
-    record_upgrade(&mut net);
-    let Command::Create(session) = create("kept") else { unreachable!() };
+    give_complete_targets(&mut net);
+    let session = blank("kept");
     let metadata = format!(r#"{{"text":"{}"}}"#, noise(0, bytes)).into();
-    net.call(&Command::Create(Create { metadata, ..session }));
+    net.call(&creation(Create { metadata, ..session }));
     net.pass(500);
     let follower = net.follower();
     (net, follower)
@@ -523,7 +523,7 @@ fn the_room_for_a_snapshots_records_is_allocated_and_not_estimated() {
 fn a_shard_flushes_to_make_room_for_a_snapshot() {
     let mut net = Net::new(2, 1 << 20);
     net.pass(2_000);
-    record_upgrade(&mut net);
+    give_complete_targets(&mut net);
     let follower = net.follower();
     restart_behind_the_log(&mut net, follower);
     net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Offer { .. }, .. });

@@ -3,7 +3,6 @@
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::{List, Reply};
-use model::cluster::{PROTOCOL_6, PROTOCOL_7};
 use model::doubling::Doublings;
 use model::ids::{Duration, GroupId, Micros};
 use model::life::Life;
@@ -407,11 +406,7 @@ impl Net {
     fn replace_first(&mut self, doublings: u8) {
         let doublings = Doublings { ordered: doublings, complete: 0 };
         self.add(options(node(4, 1), GROUPS, 1 << 20), FakeDisk::default());
-        self.tell_all(&OperatorTargets {
-            protocol: PROTOCOL_6,
-            doublings,
-            ..targets(9, &[2, 3, 4])
-        });
+        self.tell_all(&OperatorTargets { doublings, ..targets(9, &[2, 3, 4]) });
         self.pass(60_000);
     }
 
@@ -528,9 +523,8 @@ impl Net {
 }
 
 /// A cluster in which each node leads several groups, and a chat that each node leads.
-fn with_led_chats(protocol: u16) -> (Net, Vec<(NodeId, String)>) {
+fn with_led_chats() -> (Net, Vec<(NodeId, String)>) {
     let mut net = Net::new(4 * GROUPS, 1 << 20);
-    net.protocol = protocol;
     net.pass(15_000);
     for name in (0..CHATS).map(chat) {
         net.call(&create(&name));
@@ -544,24 +538,22 @@ fn with_led_chats(protocol: u16) -> (Net, Vec<(NodeId, String)>) {
 
 #[test]
 fn nodes_with_damage_in_different_groups_heal_each_other() {
-    for protocol in [PROTOCOL_6, PROTOCOL_7] {
-        let (mut net, chats) = with_led_chats(protocol);
-        net.restart_with_damage(&chats);
-        let before = net.leaders();
-        chats.iter().for_each(|(own, name)| _ = net.ask(*own, Query::Session(id(name))));
-        assert!(chats.iter().all(|(own, _)| net.shard(*own).is_damaged()));
-        net.pass(30_000);
-        assert_eq!(net.leaders(), before);
-        for (own, name) in chats {
-            assert!(net.has_intact_tables(own) && !net.shard(own).is_damaged());
-            assert_eq!(net.events(own, &name).len(), 1);
-        }
+    let (mut net, chats) = with_led_chats();
+    net.restart_with_damage(&chats);
+    let before = net.leaders();
+    chats.iter().for_each(|(own, name)| _ = net.ask(*own, Query::Session(id(name))));
+    assert!(chats.iter().all(|(own, _)| net.shard(*own).is_damaged()));
+    net.pass(30_000);
+    assert_eq!(net.leaders(), before);
+    for (own, name) in chats {
+        assert!(net.has_intact_tables(own) && !net.shard(own).is_damaged());
+        assert_eq!(net.events(own, &name).len(), 1);
     }
 }
 
 #[test]
 fn damage_costs_only_the_leadership_of_its_group() {
-    let (mut net, chats) = with_led_chats(PROTOCOL_7);
+    let (mut net, chats) = with_led_chats();
     net.restart_with_damage(&chats[..1]);
     net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Offer { .. }, .. });
     let ((own, name), mut expected) = (chats[0].clone(), net.leaders());
@@ -580,7 +572,7 @@ fn damage_costs_only_the_leadership_of_its_group() {
 
 #[test]
 fn two_damaged_replicas_fail_their_verification_and_wait_for_the_third() {
-    let (mut net, chats) = with_led_chats(PROTOCOL_7);
+    let (mut net, chats) = with_led_chats();
     let [one, other, intact] = founders()[..] else { unreachable!("three nodes") };
     let (name, group) = (chats[0].1.clone(), net.group_of_chat(&chats[0].1));
     net.restart_with_damage(&[(one, name.clone()), (other, name)]);

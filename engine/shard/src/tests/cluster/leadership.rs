@@ -3,7 +3,7 @@
 
 use histories::dice::noise;
 use model::api::Reply;
-use model::cluster::{NameTag, PROTOCOL_6, replicas};
+use model::cluster::{NameTag, replicas};
 use model::command::Command;
 use model::error::Code;
 use model::ids::GroupId;
@@ -193,7 +193,7 @@ fn nodes_that_all_stop_do_not_pass_their_groups_around() {
 #[test]
 fn a_leader_with_room_refuses_what_only_full_members_could_commit() {
     let mut net = spread();
-    net.want(&OperatorTargets { protocol: PROTOCOL_6, ..targets(2, &[1, 2, 3], &[]) });
+    net.want(&targets(2, &[1, 2, 3], &[]));
     let (text, full) = (noise(1, 700), [node(1, 1), node(2, 1)]);
     full.into_iter().for_each(|own| net.set_full(own, true));
     let mut rounds = 0;

@@ -136,7 +136,7 @@ fn a_follower_that_only_receives_turns_unready_and_ends_its_tails() {
     net.tail_all(b);
     net.broken.extend([(b, a), (b, c)]);
     for own in [a, c] {
-        net.give(own, Input::Link { node: b, protocol: None });
+        net.give(own, Input::Link { node: b, is_connected: false });
     }
     // The appends keep the leaders awake, so their heartbeats still arrive.
     for _ in 0..50 {

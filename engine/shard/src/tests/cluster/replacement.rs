@@ -1,6 +1,6 @@
 //! A node discards damaged files only while each group has an intact majority without them.
 
-use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_6, ZoneTag};
+use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, ZoneTag};
 use model::ids::Instant;
 
 use crate::cluster::Cluster;
@@ -55,13 +55,11 @@ fn only_an_intact_data_node_that_misses_the_requester_consents() {
 fn no_replacement_is_requested_in_vain_or_for_files_that_only_look_damaged() {
     let of =
         |nodes, factor| Cluster { write: data_nodes(nodes), factor, ..Cluster::alone(node(1, 1)) };
-    assert!(may_request(&of(3, 3), PROTOCOL_6));
-    assert!(
-        !may_request(&of(3, 3), PEER_PROTOCOLS.0 - 1)
-            && !may_request(&of(3, 3), PEER_PROTOCOLS.1 + 1)
-    );
+    // A new cluster has recorded no protocol.
+    assert!(may_request(&of(3, 3), 0) && may_request(&of(3, 3), PEER_PROTOCOLS.1));
+    assert!(!may_request(&of(3, 3), PEER_PROTOCOLS.1 + 1));
     for cluster in [of(1, 1), of(3, 2), of(2, 3), Cluster { is_copy: true, ..of(3, 3) }] {
-        assert!(!may_request(&cluster, PROTOCOL_6), "{cluster:?}");
+        assert!(!may_request(&cluster, 0), "{cluster:?}");
     }
 }
 

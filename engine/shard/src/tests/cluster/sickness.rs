@@ -1,6 +1,5 @@
 //! Nodes behind a slow network, and nodes that fail to take over groups.
 
-use model::cluster::PROTOCOL_6;
 use model::ids::{Duration, GroupId};
 use raft::{Body, NodeId};
 
@@ -131,22 +130,6 @@ fn each_failed_trial_lengthens_the_wait() {
 }
 
 #[test]
-fn a_slow_node_causes_few_transfers_before_protocol_7() {
-    let (mut net, [_, _, c], _) = balanced();
-    net.protocol = PROTOCOL_6;
-    net.holds = |message| matches!(message, PeerMessage::Pulse(pulse) if pulse.vitals.is_some());
-    net.drain(&[c]);
-    net.pass(2_000);
-    net.delays.insert(c, SLOW);
-    let before = net.transfers();
-    net.drain(&[]);
-    net.pass(30_000);
-    assert_eq!(net.held, []);
-    let transfers = net.transfers() - before;
-    assert!(transfers <= u64::from(GROUPS), "{transfers} transfers");
-}
-
-#[test]
 fn each_timeout_of_a_link_lengthens_the_wait_and_a_restart_ends_it() {
     let (mut net, [a, b, c], share) = balanced();
     // The waits are 2, 4, 8 and 16 s.
@@ -154,9 +137,9 @@ fn each_timeout_of_a_link_lengthens_the_wait_and_a_restart_ends_it() {
         net.pass(10_000);
         net.cut.insert(c);
         net.pass(4_000);
-        for protocol in [None, Some(net.protocol)] {
+        for is_connected in [false, true] {
             for node in [a, b] {
-                net.give(node, Input::Link { node: c, protocol });
+                net.give(node, Input::Link { node: c, is_connected });
             }
         }
         net.cut.clear();

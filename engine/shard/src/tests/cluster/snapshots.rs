@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use histories::dice::noise;
 use model::api::{EventsPage, Reply, TailEnd, TailMessage, TailOpen};
-use model::command::{Command, MoveTenant};
+use model::command::{Command, Create, MoveTenant};
 use model::ids::{GroupId, Seq};
 use model::request::Query;
 use raft::{Body, EntryId, Index, NodeId, Term};
@@ -15,7 +15,7 @@ use crate::effect::{Facts, FileName, Input, TailId, ToShard};
 use crate::files::chunk;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{FakeDisk, append, create, id};
+use crate::tests::world::{FakeDisk, append, blank, create, id};
 
 fn facts(net: &Net, at: NodeId) -> Facts {
     net.nodes[&at].shard.as_ref().unwrap().facts()
@@ -143,11 +143,8 @@ fn many_sessions_of_a_snapshot_come_in_bounded_turns() {
     let behind = founders().into_iter().find(|id| *id != leader).unwrap();
     net.kill(behind);
     for number in 0..200 {
-        let mut create = create(&format!("s{number}"));
-        if let Command::Create(create) = &mut create {
-            create.metadata = format!(r#"{{"text":"{}"}}"#, "x".repeat(500)).into();
-        }
-        net.call(&create);
+        let metadata = format!(r#"{{"text":"{}"}}"#, "x".repeat(500)).into();
+        net.call(&Create { metadata, ..blank(&format!("s{number}")) });
     }
     net.most_new_sessions = 0;
     net.restart(behind);
@@ -395,10 +392,8 @@ fn a_group_does_not_wait_for_ever_for_a_learner_that_never_catches_up() {
     let text = noise(1, 4_000);
     // Half a minute's worth of parts.
     for number in 0..256 {
-        let mut large = create(&format!("large-{number}"));
-        let Command::Create(create) = &mut large else { panic!("as made") };
-        create.metadata = format!("{{\"a\":\"{text}\"}}").into();
-        net.call(&large);
+        let metadata = format!("{{\"a\":\"{text}\"}}").into();
+        net.call(&Create { metadata, ..blank(&format!("large-{number}")) });
     }
     net.add(options(new_member(&net), 1, 4 << 20), FakeDisk::default());
     let (mut taken, mut rounds) = (0, 0);

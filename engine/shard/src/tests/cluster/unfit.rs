@@ -1,8 +1,8 @@
 //! Nodes that answer, but keep restarting, cannot write to the archive, or decline entries.
 
 use histories::dice::noise;
+use model::command::Create;
 use model::command::legacy::CreateExpiring;
-use model::command::{Command, Create};
 use model::expiry::Expiry;
 use model::ids::{Duration, GroupId};
 use model::limits::FULL_NODE_BYTES_PER_SECOND;
@@ -15,7 +15,7 @@ use crate::effect::Input;
 use crate::shard::Options;
 use crate::tests::cluster::sickness::balanced;
 use crate::tests::cluster::{Net, founders, has_entries, options};
-use crate::tests::world::{FakeDisk, create};
+use crate::tests::world::{FakeDisk, blank, create, creation};
 
 /// Three founders with one group and other settings.
 fn cluster_with(change: impl Fn(Options) -> Options) -> Net {
@@ -89,10 +89,10 @@ fn an_expired_chat_is_deleted_although_its_usual_leader_keeps_restarting() {
     let expired_retention = Duration::from_millis(RETENTION_MS);
     let mut net = cluster_with(|options| Options { expired_retention, ..options });
     let (leader, follower) = (net.leaders()[&0], net.follower());
-    let Command::Create(create) = create("brief") else { unreachable!() };
+    let create = blank("brief");
     let create = Create { title: Some("<secret>".into()), ..create };
     let create = CreateExpiring { create, expiry: Expiry::After(1) };
-    net.call(&Command::CreateExpiring(Box::new(create)));
+    net.call(&creation(create));
 
     // Its lives are too long for a back-off, and too short for the retention.
     net.pass(RETENTION_MS * 3 / 4);

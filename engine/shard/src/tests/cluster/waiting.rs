@@ -69,7 +69,7 @@ fn the_last_messages_of_a_dead_leader_delay_no_election() {
     let followed = |net: &Net| {
         net.nodes[&follower].shard.as_ref().unwrap().groups[GroupSlot(0)].node.status().leader
     };
-    net.give(follower, Input::Link { node: leader, protocol: None });
+    net.give(follower, Input::Link { node: leader, is_connected: false });
     assert!(net.ask(leader, append("s", None, "last")).is_some());
     assert_eq!(followed(&net), Some(leader));
     net.cut.insert(leader);

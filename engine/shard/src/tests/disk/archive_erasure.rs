@@ -83,7 +83,7 @@ fn nothing_is_marked_for_a_session_that_an_earlier_release_imported_again() {
     let mut world = world();
     let Command::Restore(restore) = part(5, 1..3, true) else { unreachable!() };
     let RestoreStep::Part(restored) = restore.step else { unreachable!() };
-    world.answer(restored.part.clone());
+    world.answer(Command::Import(Box::new(restored.part.clone())));
     world.ask(delete("s"));
     // That release wrote no mark in between, and gave the part no new generation.
     let slot = world.shard.home("s");

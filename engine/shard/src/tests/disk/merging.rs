@@ -7,7 +7,7 @@ use model::limits::{MERGE_PAUSE, MERGED_CHUNKS_MIN};
 
 use crate::effect::{FileName, Input};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{OLD_FILES, World, append};
+use crate::tests::world::{World, append};
 
 const SESSIONS: [&str; 2] = ["a", "b"];
 
@@ -108,7 +108,7 @@ fn a_deletion_at_any_step_of_a_merge_leaves_no_text() {
 }
 
 #[test]
-fn a_merge_waits_for_room_and_for_the_upgrade() {
+fn a_merge_waits_for_room() {
     let mut world = with_chunks(MERGED_CHUNKS_MIN);
     let all = events(&mut world, "a");
     world.disk.full_for_files = true;
@@ -118,10 +118,6 @@ fn a_merge_waits_for_room_and_for_the_upgrade() {
     wait_for_merge(&mut world);
     assert_eq!(chunks(&world), MERGED_CHUNKS_MIN);
     world.shard.step(Input::FreeSpace(u64::MAX), world.now);
-    world.speak(OLD_FILES);
-    wait_for_merge(&mut world);
-    assert_eq!(chunks(&world), MERGED_CHUNKS_MIN);
-    let mut world = world.restart();
     wait_for_merge(&mut world);
     assert!(chunks(&world) == 1 && events(&mut world, "a") == all);
 }

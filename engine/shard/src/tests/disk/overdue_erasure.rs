@@ -13,7 +13,7 @@ use model::request::Query;
 use crate::effect::ErasureStage;
 use crate::tests::state::ending::delete;
 use crate::tests::state::records::ARCHIVE;
-use crate::tests::world::{World, append, create, id};
+use crate::tests::world::{World, append, blank, creation, id};
 
 const SECOND: u64 = 1_000_000;
 /// The promise in seconds, with one pass each second.
@@ -97,9 +97,9 @@ fn an_expired_session_is_overdue_after_twice_its_retention() {
     let mut world = World::new(1, 1 << 20);
     world.options.expired_retention = Duration::from_secs(20);
     let mut world = world.restart();
-    let Command::Create(create) = create("s") else { panic!("it creates a session") };
+    let create = blank("s");
     let create = CreateExpiring { create, expiry: Expiry::After(1) };
-    world.answer(Command::CreateExpiring(Box::new(create)));
+    world.answer(creation(create));
     assert_eq!(after(&mut world, 3), None);
 
     // A shard that waits for a comparison with its archive deletes nothing.

@@ -4,7 +4,6 @@ use expect_test::expect;
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::{BlocksPage, Event, EventsPage, Place, Reply};
-use model::cluster::PROTOCOL_6;
 use model::error::Code;
 use model::ids::{ArchiveId, Duration, Seq};
 use model::limits::{BLOCKS_PER_REPLY, EVICTION_PAUSE};
@@ -14,16 +13,16 @@ use model::request::Query;
 use crate::base::codec::{Take, put_frame};
 use crate::effect::{EvictionOrder, FileName, Input};
 use crate::files::chunk::{Format, read_header};
+use crate::tests::frozen;
 use crate::tests::state::ending::delete;
-use crate::tests::world::{OLD_FILES, World, append, id};
+use crate::tests::world::{World, append, id};
 
 const SESSIONS: [&str; 2] = ["a", "b"];
 const EVENTS: u64 = 150;
 
-/// A shard with several chunks, written while the cluster spoke a protocol.
-fn filled(protocol: u16) -> World {
+/// A shard with several packed chunks.
+fn filled() -> World {
     let mut world = World::new(1, 24 * 1024);
-    world.speak(protocol);
     SESSIONS.iter().for_each(|name| drop(world.create(name)));
     for number in 0..EVENTS {
         for name in SESSIONS {
@@ -50,6 +49,10 @@ fn events(world: &mut World, name: &str) -> Vec<Event> {
     world.drain(tail)
 }
 
+fn give_free_space(world: &mut World) {
+    world.shard.step(Input::FreeSpace(u64::MAX), world.now);
+}
+
 fn wait_for_repacking(world: &mut World) {
     world.pass(EVICTION_PAUSE.as_micros());
     (0..10).for_each(|_| world.pass(20_000));
@@ -66,7 +69,7 @@ fn has_text(world: &World, name: &str) -> bool {
 
 /// Starts a repacking, and takes some of its steps. Returns whether it is over by then.
 fn repack_some(world: &mut World, steps: usize) -> bool {
-    world.speak(PROTOCOL_6);
+    give_free_space(world);
     for _ in 0..steps {
         world.now.monotonic = world.now.monotonic + Duration::from_micros(10_000);
         world.shard.step(Input::Tick, world.now);
@@ -77,14 +80,14 @@ fn repack_some(world: &mut World, steps: usize) -> bool {
 
 #[test]
 fn plain_chunks_are_repacked() {
-    let mut world = filled(OLD_FILES);
+    let mut world = frozen::with_plain_chunks();
     let bytes = |world: &World| chunks(world).map(|(_, bytes)| bytes.len()).sum::<usize>();
     let (all, before) = (SESSIONS.map(|name| events(&mut world, name)), bytes(&world));
-    wait_for_repacking(&mut world);
+    assert!(all.iter().all(|events| events.len() as u64 == EVENTS));
     let plain = formats(&world);
     assert!(plain.iter().all(|format| *format == Format::Plain));
     assert_eq!(world.shard.gauges().chunks_to_repack, plain.len() as u64);
-    world.speak(PROTOCOL_6);
+    give_free_space(&mut world);
     wait_for_repacking(&mut world);
     assert!(is_repacked(&world));
     assert_eq!(world.shard.facts().chunks_repacked, plain.len() as u64);
@@ -96,19 +99,9 @@ fn plain_chunks_are_repacked() {
 
 #[test]
 fn the_pauses_of_repacking_depend_on_its_blocks_and_not_on_other_sessions() {
-    let mut world = World::new(1, 1 << 20);
-    world.speak(OLD_FILES);
-    for number in 0..2_000 {
-        let name = format!("s{number}");
-        world.create(&name);
-        if number % 20 == 0 {
-            world.append(append(&name, None, "text")).unwrap();
-        }
-    }
-    world.shard.flush_now();
-    world.run();
+    let mut world = frozen::with_many_sessions();
     assert!(!is_repacked(&world));
-    world.speak(PROTOCOL_6);
+    give_free_space(&mut world);
     world.pass(EVICTION_PAUSE.as_micros());
     let mut pauses = 0;
     while !is_repacked(&world) && pauses < 100 {
@@ -120,9 +113,9 @@ fn the_pauses_of_repacking_depend_on_its_blocks_and_not_on_other_sessions() {
 
 #[test]
 fn a_crash_at_any_step_of_a_repacking_loses_nothing() {
-    let all = events(&mut filled(OLD_FILES), "a");
+    let all = events(&mut frozen::with_plain_chunks(), "a");
     for steps in 0..200 {
-        let mut world = filled(OLD_FILES);
+        let mut world = frozen::with_plain_chunks();
         let is_done = repack_some(&mut world, steps);
         let mut world = world.restart();
         assert!(events(&mut world, "a") == all, "after {steps} steps");
@@ -137,9 +130,9 @@ fn a_crash_at_any_step_of_a_repacking_loses_nothing() {
 
 #[test]
 fn a_deletion_at_any_step_of_a_repacking_leaves_no_text() {
-    let all = events(&mut filled(OLD_FILES), "b");
+    let all = events(&mut frozen::with_plain_chunks(), "b");
     for steps in 0..200 {
-        let mut world = filled(OLD_FILES);
+        let mut world = frozen::with_plain_chunks();
         let is_done = repack_some(&mut world, steps);
         assert!(has_text(&world, "a"));
         world.answer(delete("a"));
@@ -156,10 +149,10 @@ fn a_deletion_at_any_step_of_a_repacking_leaves_no_text() {
 
 #[test]
 fn repacking_waits_for_room() {
-    let mut world = filled(OLD_FILES);
+    let mut world = frozen::with_plain_chunks();
     let (all, plain) = (events(&mut world, "a"), formats(&world));
     world.disk.full_for_files = true;
-    world.speak(PROTOCOL_6);
+    give_free_space(&mut world);
     wait_for_repacking(&mut world);
     assert!(formats(&world) == plain && events(&mut world, "a") == all);
     world.disk.full_for_files = false;
@@ -169,13 +162,11 @@ fn repacking_waits_for_room() {
 
 #[test]
 fn repacking_leaves_the_last_free_space_to_the_log() {
-    let mut world = filled(OLD_FILES);
+    let mut world = frozen::with_plain_chunks();
     let plain = formats(&world);
-    world.shard.step(Input::FreeSpace(world.options.segment_bytes), world.now);
-    world.speak(PROTOCOL_6);
     wait_for_repacking(&mut world);
     assert_eq!(formats(&world), plain);
-    world.shard.step(Input::FreeSpace(u64::MAX), world.now);
+    give_free_space(&mut world);
     wait_for_repacking(&mut world);
     assert!(is_repacked(&world));
 }
@@ -190,8 +181,7 @@ fn blocks(world: &mut World, name: &str, place: Place) -> Vec<Event> {
 
 #[test]
 fn blocks_have_the_events_of_a_fork_in_both_directions() {
-    for protocol in [OLD_FILES, PROTOCOL_6] {
-        let mut world = filled(protocol);
+    for mut world in [frozen::with_plain_chunks(), filled()] {
         world.fork("a", "fork", 70);
         (0..5)
             .for_each(|seed| assert!(world.append(append("fork", None, &noise(seed, 9))).is_ok()));
@@ -209,7 +199,7 @@ fn blocks_have_the_events_of_a_fork_in_both_directions() {
 
 #[test]
 fn blocks_end_before_one_that_cannot_be_read() {
-    let mut world = filled(PROTOCOL_6);
+    let mut world = filled();
     let all = events(&mut world, "a");
     let sessions = &world.shard.machine.sessions;
     let oldest = sessions.get(sessions.find("a").unwrap()).extents[0];
@@ -269,7 +259,7 @@ fn a_malformed_pack_with_a_valid_checksum_is_refused() {
 
 #[test]
 fn a_block_that_was_kept_for_a_reader_leaves_memory_with_its_session() {
-    let mut world = filled(PROTOCOL_6);
+    let mut world = filled();
     let is_in_memory = |world: &World| format!("{:?}", world.shard).contains("<text of a>");
     first_event(&mut world, "a");
     let reads = world.shard.facts().chunk_reads;
@@ -289,7 +279,7 @@ fn reads_of_opening(world: &mut World, name: &str) -> u64 {
 
 #[test]
 fn the_blocks_of_an_opened_chat_stay_until_it_is_deleted() {
-    let mut world = filled(PROTOCOL_6);
+    let mut world = filled();
     let all = events(&mut world, "a");
     for name in SESSIONS {
         assert!(0 < reads_of_opening(&mut world, name), "a replay leaves no blocks");

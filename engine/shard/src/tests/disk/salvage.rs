@@ -13,8 +13,9 @@ use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{FileName, Input, SegmentNumber};
 use crate::offline::{self, StoredSessions};
 use crate::shard::GroupSlot;
+use crate::tests::frozen;
 use crate::tests::state::ending::delete;
-use crate::tests::world::{OLD_FILES, World, append, id};
+use crate::tests::world::{World, append, id};
 use crate::wal::inspect;
 
 const GROUPS: u32 = 2;
@@ -183,17 +184,14 @@ fn an_expiry_deletes_after_a_lost_entry_unless_it_was_taken_back() {
 
 #[test]
 fn a_damaged_byte_of_a_chunk_costs_at_most_its_block() {
-    for has_tables in [true, false] {
-        let mut world = World::new(1, 1 << 20);
-        if !has_tables {
-            world.speak(OLD_FILES);
-        }
-        for name in ["a", "b", "c"] {
-            world.create(name);
-            say(&mut world, name, "text");
-        }
-        world.shard.flush_now();
-        world.run();
+    let mut with_tables = World::new(1, 1 << 20);
+    for name in ["a", "b", "c"] {
+        with_tables.create(name);
+        say(&mut with_tables, name, "text");
+    }
+    with_tables.shard.flush_now();
+    with_tables.run();
+    for mut world in [with_tables, frozen::with_checkpoint(3)] {
         let blocks = |world: &World| Vec::from_iter(read(world).blocks().map(|(_, it)| it));
         let expected = blocks(&world);
         let chunk = FileName::Chunk(expected[2].chunk);

@@ -3,11 +3,11 @@
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::Reply;
-use model::command::{Command, Create};
+use model::command::Create;
 use model::error::Code;
 
 use crate::tests::state::ending::delete;
-use crate::tests::world::{SEGMENT_BYTES, World, append, create};
+use crate::tests::world::{SEGMENT_BYTES, World, append, blank, creation};
 
 fn events(world: &mut World, name: &str) -> usize {
     let tail = world.tail(name, 0);
@@ -38,9 +38,9 @@ fn the_reserve_covers_the_next_flush_and_shrinks_after_it() {
 fn the_reserve_covers_a_changed_record_that_is_far_above_the_average() {
     let mut world = World::new(2, 1 << 20);
     (0..50).for_each(|n| drop(world.create(&format!("small-{n}"))));
-    let Command::Create(large) = create("large") else { unreachable!() };
+    let large = blank("large");
     let metadata = format!(r#"{{"text":"{}"}}"#, noise(0, 60_000)).into();
-    world.answer(Command::Create(Create { metadata, ..large }));
+    world.answer(creation(Create { metadata, ..large }));
     world.pass(10_000);
     assert!(60_000 < world.disk.reserved);
     world.shard.flush_now();

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use histories::dice::{Dice, Salt};
 use model::api::{List, Reply, Visibility};
-use model::command::Command;
+use model::command::Create;
 use model::ids::{GroupId, Micros, SessionId};
 use model::limits::LIST_TEXTS_PER_SESSION;
 use model::request::Query;
@@ -14,7 +14,7 @@ use model::request::Query;
 use crate::state::index::list_keys::{Keys, ListFilter};
 use crate::state::session::Session;
 use crate::state::sessions::Sessions;
-use crate::tests::world::{World, create, id};
+use crate::tests::world::{World, blank, id};
 
 const SESSIONS: u64 = 400;
 
@@ -36,11 +36,7 @@ fn by_user(user: &str) -> List {
 fn a_long_log_is_applied_in_turns_that_leave_room_for_others() {
     let mut world = World::new(4, 1 << 30);
     for number in 0..SESSIONS {
-        let mut create = create(&format!("s{number:03}"));
-        if let Command::Create(create) = &mut create {
-            create.metadata = texts(number, 32).into();
-        }
-        world.ask(create);
+        world.ask(Create { metadata: texts(number, 32).into(), ..blank(&format!("s{number:03}")) });
     }
     world.run();
     // Where there is little memory a turn applies little.

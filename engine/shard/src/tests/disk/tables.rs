@@ -2,6 +2,7 @@
 
 mod archiving;
 mod compaction;
+mod conversion;
 mod dead_keys;
 mod discarding;
 mod equality;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use histories::stored_text;
 use model::api::{EventsPage, List, ListOrder, Reply};
 use model::command::legacy::CreateExpiring;
-use model::command::{Command, Create, Principal};
+use model::command::{Create, Principal};
 use model::error::Code;
 use model::expiry::Expiry;
 use model::ids::{Duration, Seq};
@@ -28,7 +29,7 @@ use crate::files::file_set::locks::Lock;
 use crate::readers::lists::waste::Remedies;
 use crate::readers::lists::{ListTurn, Lists, Writes};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{OLD_FILES, World, append, id};
+use crate::tests::world::{World, append, creation, id};
 
 const SECOND: u64 = 1_000_000;
 const DAY: u64 = 24 * 60 * 60 * SECOND;
@@ -64,10 +65,7 @@ impl World {
 
     fn add_chats(&mut self, numbers: impl Iterator<Item = usize>) {
         for name in numbers.map(chat) {
-            assert!(matches!(
-                self.answer(Command::Create(titled(&name, "ada"))),
-                Reply::Session(_)
-            ));
+            assert!(matches!(self.answer(creation(titled(&name, "ada"))), Reply::Session(_)));
             self.append(append(&name, Some(("p", 1)), &format!("<of {name}>"))).unwrap();
         }
     }
@@ -196,7 +194,7 @@ fn merges_keep_the_tables_few() {
 fn a_session_on_disk_expires() {
     let mut world = with_chats(20);
     let (create, expiry) = (titled("brief", "ada"), Expiry::After(3_600));
-    world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+    world.answer(creation(CreateExpiring { create, expiry }));
     let mut world = world.restart_from_checkpoint();
     assert_eq!(world.shard.gauges().sessions_resident, 0);
     world.finish_erasure();
@@ -208,7 +206,7 @@ fn sessions_leave_memory_again_after_the_clock_has_jumped_back() {
     let mut world = with_chats(0);
     for name in (0..40).map(chat) {
         let (create, expiry) = (titled(&name, "ada"), Expiry::After(3_600));
-        world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+        world.answer(creation(CreateExpiring { create, expiry }));
     }
     world.rest();
     let jump = 3_595 * SECOND;
@@ -271,24 +269,6 @@ fn receipts_stay_on_disk_for_their_time() {
 }
 
 #[test]
-fn no_table_is_written_before_the_upgrade_and_tables_stay_afterwards() {
-    let mut world = World::new(4, 1 << 20).unloading();
-    world.speak(OLD_FILES);
-    world.add_chats(0..20);
-    world.rest();
-    assert!(world.tables().is_empty() && world.shard.gauges().sessions_resident == 20);
-    let all = world.list(ListOrder::ById);
-    let mut world = world.restart_from_checkpoint();
-    world.rest();
-    let mut world = world.restart();
-    world.speak(OLD_FILES);
-    world.add_chats(20..21);
-    world.answer(delete(&chat(20)));
-    assert!(!world.tables().is_empty());
-    assert_eq!(world.restart_from_checkpoint().list(ListOrder::ById), all);
-}
-
-#[test]
 fn a_turn_unloads_few_sessions() {
     let mut world = World::new(4, 1 << 20);
     world.add_chats(0..300);
@@ -320,7 +300,7 @@ fn a_flush_skips_the_turn_of_a_reply_but_keeps_up_with_many() {
     let turns = |period: usize| {
         let mut world = World::new(1, 64 << 20);
         world.rest();
-        (0..600).for_each(|it| _ = world.ask(Command::Create(titled(&chat(it), "ada"))));
+        (0..600).for_each(|it| _ = world.ask(creation(titled(&chat(it), "ada"))));
         world.run();
         let before = world.shard.machine.residency.changes.flushes;
         world.shard.flush_now();

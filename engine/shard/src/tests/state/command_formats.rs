@@ -1,9 +1,8 @@
-//! Commands that the first release does not know: what they do, when they may be proposed, and that
-//! a restart finds their effect.
+//! Commands that the first release does not know: what they do, and that a restart finds their
+//! effect.
 
 use histories::dice::noise;
 use model::api::{Appended, Reply, TailEnd, TailMessage};
-use model::cluster::{PROTOCOL_6, PROTOCOL_7};
 use model::command::legacy::{ArchivedMark, MarkArchived};
 use model::command::{AppendBatch, BatchEvent, Command, Dedupe, MoveTenant, Principal, Producer};
 use model::error::Code;
@@ -14,11 +13,8 @@ use model::request::{Query, Request};
 use raft::Index;
 use rkyv::util::AlignedVec;
 
-use crate::cluster::operator_targets::OperatorTargets;
-use crate::effect::Input;
 use crate::state::machine::Place;
-use crate::tests::cluster::Net;
-use crate::tests::world::{World, append, create, id};
+use crate::tests::world::{World, append, id};
 
 fn event(producer: Option<(&str, u64)>, text: &str) -> BatchEvent {
     let single = append("s", producer, text);
@@ -231,23 +227,6 @@ fn a_mark_of_one_archive_never_goes_back() {
     assert_eq!(marked(1, 1), Seq(2));
     assert_eq!(marked(1, 9), Seq(3), "no further than the head");
     assert_eq!(marked(2, 1), Seq(1), "another archive has less");
-}
-
-#[test]
-fn nothing_new_is_proposed_before_all_members_know_it() {
-    let mut net = Net::new(1, 1 << 30);
-    net.pass(2_000);
-    net.call(&create("s"));
-    let leader = net.leaders()[&0];
-    let mut all_speak = |protocol| {
-        let targets = OperatorTargets::of(&net.nodes[&leader].options.cluster);
-        net.protocol = protocol;
-        net.give(leader, Input::Targets(targets));
-        let shard = net.nodes[&leader].shard.as_ref().unwrap();
-        [PROTOCOL_6, PROTOCOL_7].map(|it| shard.all_nodes_speak(it))
-    };
-    assert_eq!(all_speak(PROTOCOL_6), [true, false]);
-    assert_eq!(all_speak(PROTOCOL_7), [true, true]);
 }
 
 #[test]

@@ -1,17 +1,11 @@
-//! The command that creates a session, and the older ones that peers and logs still have.
+//! The command that creates a session, and the older ones that logs still have.
 
+use model::command::Command;
 use model::command::legacy::CreateExpiring;
-use model::command::{Command, Create};
-use model::creation::CreateSession;
 use model::error::{Code, Refusal};
 use model::expiry::Expiry;
 
-use crate::tests::world::{self, World};
-
-fn create(name: &str) -> Create {
-    let Command::Create(create) = world::create(name) else { unreachable!() };
-    create
-}
+use crate::tests::world::{World, blank, creation};
 
 #[test]
 fn both_forms_create_the_same_sessions_and_survive_a_restart() {
@@ -23,9 +17,9 @@ fn both_forms_create_the_same_sessions_and_survive_a_restart() {
         assert_eq!(world.restart().digest(), digest);
         (replies, digest, bytes)
     };
-    let expiring = CreateExpiring { create: create("b"), expiry: Expiry::After(60) };
-    let new = [create("a").into(), create("a").into(), expiring.clone().into()]
-        .map(|new: CreateSession| Command::CreateSession(Box::new(new)));
-    let old = [world::create("a"), world::create("a"), Command::CreateExpiring(Box::new(expiring))];
+    let expiring = CreateExpiring { create: blank("b"), expiry: Expiry::After(60) };
+    let new = [creation(blank("a")), creation(blank("a")), creation(expiring.clone())];
+    let plain = || Command::Create(blank("a"));
+    let old = [plain(), plain(), Command::CreateExpiring(Box::new(expiring))];
     assert_eq!(state(new), state(old));
 }

@@ -9,7 +9,7 @@ use model::ids::Seq;
 use model::run::{AppendWith, Appends};
 use model::stream::{StreamAppend, StreamOutcome, StreamReply, Turn};
 
-use crate::tests::world::{World, append, create, id};
+use crate::tests::world::{World, append, blank, id};
 
 fn world() -> World {
     let mut world = World::new(1, 1 << 20);
@@ -116,7 +116,7 @@ fn the_order_that_a_client_demands_and_the_content_type_are_compared() {
 #[test]
 fn a_stream_whose_time_is_over_takes_no_append_before_the_next_tick() {
     let mut world = World::new(1, 1 << 20);
-    let Command::Create(create) = create("s") else { unreachable!() };
+    let create = blank("s");
     world.answer(CreateExpiring { create, expiry: Expiry::After(1) });
     world.now.wall.0 += 1_000_000;
     let events = Appends::Stream(messages(None, 1));

@@ -10,7 +10,7 @@ use model::ids::Seq;
 use model::request::Query;
 
 use crate::tests::cluster::{Net, founders};
-use crate::tests::world::{World, append, create, id};
+use crate::tests::world::{World, append, blank, create, id};
 
 pub(crate) fn delete(name: &str) -> Command {
     Command::Delete(Box::new(Delete { session: id(name), created_at: None, life: 0, at: 0 }))
@@ -44,7 +44,7 @@ fn a_session_may_get_events_and_be_deleted_in_one_turn() {
 fn an_append_never_reaches_the_next_session_of_an_id() {
     for expires in [false, true] {
         let mut world = World::new(1, 1 << 20);
-        let Command::Create(old) = create("s") else { unreachable!() };
+        let old = blank("s");
         world.answer(CreateExpiring { create: old, expiry: Expiry::After(1) });
         if expires {
             world.pass(2_000_000);

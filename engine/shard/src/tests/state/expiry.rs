@@ -8,7 +8,7 @@ use model::expiry::Expiry;
 use model::ids::{Duration, Micros};
 use model::request::Query;
 
-use crate::tests::world::{World, append, id};
+use crate::tests::world::{World, append, creation, id};
 
 const SECOND: u64 = 1_000_000;
 
@@ -20,7 +20,7 @@ fn create(expiry: Expiry) -> Command {
         creator: Principal::service(),
         at: 0,
     };
-    Command::CreateExpiring(Box::new(CreateExpiring { create, expiry }))
+    creation(CreateExpiring { create, expiry })
 }
 
 pub(super) fn patch(expiry: Option<Expiry>) -> Command {

@@ -3,8 +3,9 @@
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::{Event, EventsPage, Reply};
-use model::command::legacy::{CreateExpiring, Fork};
+use model::command::legacy::CreateExpiring;
 use model::command::{Command, Principal};
+use model::creation::CreateSession;
 use model::error::Code;
 use model::expiry::Expiry;
 use model::fence::Fence;
@@ -18,14 +19,12 @@ use model::request::{Query, Request};
 
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append, create, id};
+use crate::tests::world::{World, append, blank, create, creation, id};
 
 pub(crate) fn fork_of(parent: Reply, name: &str, seq: u64) -> Command {
-    let (Reply::Session(row), Command::Create(create)) = (parent, create(name)) else {
-        panic!("the parent is there")
-    };
+    let Reply::Session(row) = parent else { panic!("the parent is there") };
     let origin = ForkOrigin { session: row.id, created_at: row.created_at, seq: Seq(seq) };
-    Command::Fork(Box::new(Fork { create, origin, expiry: None }))
+    creation(CreateSession::empty(blank(name), None, Some(origin)))
 }
 
 fn refused(code: Code) -> Reply {
@@ -181,7 +180,7 @@ fn a_session_and_its_fork_are_deleted_on_a_full_disk() {
 #[test]
 fn a_fork_outlives_an_expired_session() {
     let mut world = World::new(1, 1 << 20);
-    let Command::Create(create) = create("chat") else { unreachable!() };
+    let create = blank("chat");
     world.answer(CreateExpiring { create, expiry: Expiry::After(1) });
     world.write("chat", 5);
     let chat = world.shown("chat");

@@ -10,7 +10,7 @@ use raft::NodeId;
 
 use crate::tests::cluster::Net;
 use crate::tests::state::runs::{begin, change};
-use crate::tests::world::{World, append, create, id};
+use crate::tests::world::{World, append, blank, id};
 
 /// A patch that sets one member of a session's metadata.
 fn note(session: &str, text: &str) -> Command {
@@ -25,12 +25,8 @@ fn note(session: &str, text: &str) -> Command {
     })
 }
 
-fn large(name: &str, bytes: usize) -> Command {
-    let Command::Create(create) = create(name) else { unreachable!("it makes a session") };
-    Command::Create(Create {
-        metadata: format!(r#"{{"a":"{}"}}"#, "x".repeat(bytes)).into(),
-        ..create
-    })
+fn large(name: &str, bytes: usize) -> Create {
+    Create { metadata: format!(r#"{{"a":"{}"}}"#, "x".repeat(bytes)).into(), ..blank(name) }
 }
 
 fn refusal(reply: &Reply) -> Option<Code> {
@@ -107,9 +103,9 @@ fn requests_under_way_count() {
 #[test]
 fn one_owner_gets_nine_tenths() {
     let of = |tenant: &str, user: &str, n: usize| {
-        let Command::Create(create) = large(&format!("{user}{n}"), 100) else { unreachable!() };
+        let create = large(&format!("{user}{n}"), 100);
         let creator = Principal { tenant_id: tenant.into(), id: user.into(), kind: "user".into() };
-        Command::Create(Create { creator, ..create })
+        Create { creator, ..create }
     };
     let mut world = World::new(4, 1 << 30);
     world.shard.options.session_cache_bytes = Some(1 << 30);

@@ -12,10 +12,11 @@ use model::ids::Seq;
 use model::request::Query;
 
 use crate::effect::{Effect, FromShard};
+use crate::shard::Options;
 use crate::state::index::list_keys::ListFilter;
 use crate::state::session::{DedupeEntry, DedupeTable};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append, create, id};
+use crate::tests::world::{World, append, blank, create, id, options};
 
 fn world() -> World {
     let mut world = World::new(4, 1 << 30);
@@ -259,7 +260,7 @@ fn lists_by_activity_begin_with_the_newest() {
             id: if name == "e" { "u2" } else { "u1" }.into(),
             kind: "user".into(),
         };
-        let Command::Create(create) = create(name) else { unreachable!("it makes a session") };
+        let create = blank(name);
         world.answer(Create { creator, ..create });
         world.pass(1_000);
     }
@@ -315,19 +316,15 @@ fn list_in_turns(world: &mut World, list: Query) -> (Vec<String>, usize) {
 
 /// 20,000 sessions: two of each user, ten teams, one of another tenant, one in a thousand hidden.
 fn many_sessions() -> World {
-    let mut world = World::new(4, 1 << 30);
-    // Without tables, lists search only the index in memory.
-    world.speak(crate::tests::world::OLD_FILES);
+    // Before the first flush, lists search only the index in memory.
+    let mut world = World::of(Options { segment_bytes: 32 << 20, ..options(4, 1 << 30) });
     for number in 0..20_000 {
-        let mut create = create(&format!("s{number:05}"));
-        if let Command::Create(create) = &mut create {
-            let (user, team) = (number / 2, number % 10);
-            if number == 12_345 {
-                create.creator.tenant_id = "acme".into();
-            }
-            create.metadata =
-                format!(r#"{{"user":"u{user}","team":"t{team}","n":{number}}}"#).into();
+        let mut create = blank(&format!("s{number:05}"));
+        let (user, team) = (number / 2, number % 10);
+        if number == 12_345 {
+            create.creator.tenant_id = "acme".into();
         }
+        create.metadata = format!(r#"{{"user":"u{user}","team":"t{team}","n":{number}}}"#).into();
         world.ask(create);
         if number % 1_000 == 0 {
             world.run();
@@ -500,11 +497,7 @@ fn lists_agree_with_a_look_at_every_session() {
                     }));
                 }
             } else {
-                let mut create = create(&name);
-                if let Command::Create(create) = &mut create {
-                    create.metadata = json.into();
-                }
-                world.ask(create);
+                world.ask(Create { metadata: json.into(), ..blank(&name) });
                 known.insert(name, (false, texts));
             }
             world.run();

@@ -18,7 +18,7 @@ use rkyv::util::AlignedVec;
 use crate::state::machine::Place;
 use crate::tests::cluster::{Net, founders, options};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{FakeDisk, World, append, create, id};
+use crate::tests::world::{FakeDisk, World, append, blank, create, creation, id};
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
 const SECOND: u64 = 1_000_000;
@@ -145,7 +145,7 @@ fn a_page_of_large_rows_ends_early() {
         let creator = Principal::service();
         let create = Create { session: id(name), title: None, metadata, creator, at: 0 };
         let mut bytes = AlignedVec::new();
-        Command::Create(create).encode(&mut bytes);
+        creation(create).encode(&mut bytes);
         let at =
             Place { group: GroupId(0), term: raft::Term(1), index: Index(0), numbers_lives: false };
         world.shard.machine.apply(at, &Decoder::default().decode(&bytes).unwrap());
@@ -201,9 +201,9 @@ fn an_expired_session_is_no_backlog_until_its_expiry_is_taken_back() {
     for restarts in [false, true] {
         let mut world = World::new(1, 1 << 20);
         look(&mut world, 0);
-        let (right, Command::Create(create)) = (world.now.wall, create("s")) else { panic!() };
+        let (right, create) = (world.now.wall, blank("s"));
         let expiry = Expiry::At(Micros(right.0 + 10 * HOUR));
-        world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+        world.answer(creation(CreateExpiring { create, expiry }));
         world.append(append("s", None, "one")).unwrap();
         assert_eq!(counted(&look(&mut world, 9)), (1, 1, vec!["s"]));
         world.now.wall.0 += 100 * HOUR;
@@ -284,8 +284,8 @@ fn mark_life(world: &mut World, row: &UnarchivedRow) {
 fn archived_with_ttl() -> World {
     let mut world = World::new(1, 1 << 20);
     look(&mut world, 0);
-    let (expiry, Command::Create(create)) = (Expiry::After(10), create("s")) else { panic!() };
-    world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+    let (expiry, create) = (Expiry::After(10), blank("s"));
+    world.answer(creation(CreateExpiring { create, expiry }));
     let rows = lacking(&mut world);
     assert_eq!(names(&rows), [("s", 0, true)]);
     mark_life(&mut world, &rows[0]);

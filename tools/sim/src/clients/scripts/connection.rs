@@ -132,7 +132,6 @@ impl Connection {
                 _ if code.carried_out() == CarriedOut::Unknown => return None,
                 Code::EventStoreBackpressure
                 | Code::RaftUnavailable
-                | Code::ClusterUpgrading
                 | Code::ArchiveReadUnavailable => {}
                 _ => return Some(Err(code)),
             }

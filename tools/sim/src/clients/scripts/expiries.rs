@@ -3,7 +3,7 @@
 //! sessions stay to the end, and the audit of a restore compares them with the archive.
 
 use model::command::legacy::{CreateExpiring, PatchExpiry};
-use model::command::{Append, Command, Create, Dedupe, Patch, Principal, TitleChange};
+use model::command::{Append, Create, Dedupe, Patch, Principal, TitleChange};
 use model::expiry::Expiry;
 use model::ids::SessionId;
 use model::request::Request;
@@ -22,7 +22,7 @@ pub(super) async fn run(connection: Connection) -> Checked {
             0 => {
                 let (metadata, creator) = ("{}".into(), Principal::service());
                 let create = Create { session, title: None, metadata, creator, at };
-                Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })).into()
+                CreateExpiring { create, expiry }.into()
             }
             1 => {
                 let (fragment, dedupe) = (r#""type":"t","payload":{}"#.into(), Dedupe::Nothing);

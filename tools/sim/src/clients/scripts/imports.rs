@@ -5,11 +5,12 @@
 use model::api::Reply;
 use model::command::{Append, Command, Dedupe, MoveTenant, Principal, Producer};
 use model::context::{ContextReply, Kind, MessagePlace, PartTypes};
+use model::creation::{CreateSession, Start};
 use model::error::Code;
 use model::fence::Fence;
 use model::history::{
-    Import, ImportWith, ImportedContext, ImportedDedupe, ImportedSession, ImportedWindow,
-    OptionalFields, Restore, RestoreStep, RestoredPart, WindowEntry,
+    Import, ImportedContext, ImportedDedupe, ImportedSession, ImportedWindow, OptionalFields,
+    Restore, RestoreStep, RestoredPart, WindowEntry,
 };
 use model::ids::{Micros, Seq, SessionId};
 use model::request::{ContextQuery, Query, Request, What};
@@ -169,7 +170,8 @@ impl<'a> History<'a> {
         let extras = OptionalFields { closed, ..OptionalFields::default() };
         if !is_restore {
             let reached = if closed { Reached::ImportWithPart } else { Reached::ImportPart };
-            return (ImportWith { part, extras, at: 0 }.into_command(), reached);
+            let creation = CreateSession { start: Start::Part(part, 0), fields: extras };
+            return (Command::CreateSession(Box::new(creation)), reached);
         }
         let (tenant_id, at) = (self.tenant_id(), self.created_at);
         let part = RestoredPart { part, extras, tenant_id, updated_at: at, ttl_from: at };

@@ -259,11 +259,12 @@ async fn reuse_fork_id(
     let event = |seq| format!(r#"{{"seq":{seq},{fragment},"inserted_at":"{created_at}"}}"#).into();
     let first = part(&id, 1, (1..=count).map(event).collect());
     let first = Import { made: Some(imported_session(created_at)), ..first };
-    send_part(connection, first.into(), false).await?;
+    let request = |part| ImportWith { part, extras: OptionalFields::default(), at: 0 }.into();
+    send_part(connection, request(first), false).await?;
     connection.is_refused(next, Code::SessionNotFound).await?;
     connection.reach(Reached::PartMetNextLife);
     let last = Import { is_last: true, ..part(&id, count + 1, Vec::new()) };
-    send_part(connection, last.into(), true).await?;
+    send_part(connection, request(last), true).await?;
     let events = connection.events(None, &id, Seq(0)).await?;
     same("the events of the import", &(events.len() as u64), &count)?;
     events.iter().try_for_each(|event| has(event, &fragment))?;

@@ -62,7 +62,7 @@ pub(in crate::world) fn plain_chat(chat: &SessionId) -> Create {
 }
 
 pub(in crate::world) fn create(chat: &SessionId) -> Command {
-    Command::Create(plain_chat(chat))
+    Command::CreateSession(Box::new(plain_chat(chat).into()))
 }
 
 /// An event that does not compress.

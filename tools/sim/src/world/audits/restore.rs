@@ -131,7 +131,7 @@ impl World {
     fn new_cluster(&self) -> World {
         let mut options = Options {
             archive: self.options.archive.clone(),
-            upgrade: Some(0),
+            switch: Some(0),
             is_packed: true,
             clients: 0,
             segment_bytes: 1 << 20,

@@ -6,7 +6,6 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use super::visit::Visit;
 use super::{Next, Parts};
 use crate::effect::FileName;
-use crate::files::chunk::Format;
 use crate::state::residency::loading::Reach;
 
 #[derive(Debug, Default)]
@@ -61,9 +60,7 @@ impl Check {
             assert!(!parts.files.is_open(FileName::Chunk(chunk)), "no session awaits its blocks");
             parts.files.retire_chunk(chunk);
         }
-        if parts.files.chunk_format == Format::Packed {
-            parts.facts.chunks_repacked += (plain - parts.files.chunks.plain()) as u64;
-        }
+        parts.facts.chunks_repacked += (plain - parts.files.chunks.plain()) as u64;
         if self.are_merged {
             parts.facts.chunks_merged += self.unused.len() as u64;
         }

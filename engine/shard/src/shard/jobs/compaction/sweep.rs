@@ -123,7 +123,7 @@ impl Sweep {
         reason: Reason,
         chunks: BTreeSet<u64>,
     ) -> Box<Sweep> {
-        let (number, format) = (parts.files.take_number(), parts.files.chunk_format);
+        let number = parts.files.take_number();
         let reach = if matches!(reason, Reason::Evict(_)) { Reach::Family } else { Reach::Bases };
         Box::new(Sweep {
             reason,
@@ -136,7 +136,7 @@ impl Sweep {
             read: BTreeMap::new(),
             comparing: BTreeMap::new(),
             evicted_bytes: 0,
-            writer: ChunkWriter::create(parts.files, number, format, Origin::Local),
+            writer: ChunkWriter::create(parts.files, number, Origin::Local),
             moves: BTreeMap::new(),
             step: Step::Moving,
         })

@@ -1,7 +1,7 @@
 //! The leader's part in a deletion: it empties the archives, and completes the receipt.
 //!
 //! 1. At once, the archive gets a deletion mark and removes the session's objects. The id's next
-//!    life is archived after that. This step needs protocol 5.
+//!    life is archived after that.
 //! 2. Once all members have erased the session, the archive is emptied again: the
 //!    archiver of a deposed leader could have written an object anew.
 //! 3. The group records that nothing is left. If an earlier archive has a part of the session, it
@@ -199,7 +199,7 @@ impl Receipts {
     }
 }
 
-/// The time for the mark of a deletion, if it may have one. Before protocol 5 an import kept
+/// The time for the mark of a deletion, if it may have one. An import by 0.2.0 has kept
 /// the generation of the deleted session, and the mark would apply to the imported one.
 fn mark_time(parts: &Parts, key: &Key, record: &Record) -> Option<Micros> {
     let sessions = &parts.machine.sessions;

@@ -7,7 +7,7 @@ use model::request::Query;
 use super::list_filters::sidebar;
 use super::{chat, titled};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append, id};
+use crate::tests::world::{World, append, creation, id};
 
 const KEPT: usize = 20;
 const CHATS: usize = 2_000;
@@ -16,7 +16,7 @@ const CHATS: usize = 2_000;
 fn flushed(chats: usize) -> World {
     let mut world = World::new(4, 1 << 20);
     for number in 0..chats {
-        world.ask(Command::Create(titled(&chat(number), "ada")));
+        world.ask(creation(titled(&chat(number), "ada")));
         if number.is_multiple_of(100) {
             world.run();
         }

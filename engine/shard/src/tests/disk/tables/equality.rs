@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::{chat, titled};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append, id};
+use crate::tests::world::{World, append, creation, id};
 
 const CHATS: usize = 24;
 const USERS: [&str; 3] = ["ada", "bo", "cy"];
@@ -31,7 +31,7 @@ fn pages(world: &mut World, mut list: List) -> Vec<Reply> {
 fn step(world: &mut World, (kind, one, other): (u8, usize, usize)) -> Vec<Reply> {
     let (name, user) = (chat(one), USERS[other % USERS.len()]);
     let request: Request = match kind {
-        0..=2 => Command::Create(titled(&name, user)).into(),
+        0..=2 => creation(titled(&name, user)).into(),
         3..=5 => Command::Append(append(&name, None, "text")).into(),
         6 => {
             let (title, metadata) = (TitleChange::Keep, Some(titled(&name, user).metadata));

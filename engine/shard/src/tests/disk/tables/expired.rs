@@ -1,7 +1,6 @@
 //! More sessions expire together than memory holds.
 
 use model::api::{ListOrder, Reply};
-use model::command::Command;
 use model::command::legacy::CreateExpiring;
 use model::error::Code;
 use model::expiry::Expiry;
@@ -9,7 +8,7 @@ use model::ids::Micros;
 use model::request::Query;
 
 use super::{SECOND, chat, refused, titled};
-use crate::tests::world::{World, append, id};
+use crate::tests::world::{World, append, creation, id};
 
 const CHATS: usize = 1_500;
 const BUDGET_BYTES: u64 = 200_000;
@@ -19,7 +18,7 @@ fn after_expiry() -> World {
     let mut world = World::new(4, 1 << 20);
     let expiry = Expiry::At(Micros(world.now.wall.0 + 100 * SECOND));
     for create in (0..CHATS).map(|number| titled(&chat(number), "ada")) {
-        world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+        world.answer(creation(CreateExpiring { create, expiry }));
     }
     world.options.session_bytes_max = BUDGET_BYTES;
     let mut world = world.restart_from_checkpoint();
@@ -77,7 +76,7 @@ fn a_chat_that_a_wrong_clock_has_ended_returns_from_disk() {
     // The next process has the right time.
     let mut world = World::new(4, 1 << 20);
     let (create, expiry) = (titled("early", "ada"), Expiry::After(1_000_000));
-    world.answer(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+    world.answer(creation(CreateExpiring { create, expiry }));
     world.now.wall.0 += 2_000_000 * SECOND;
     world.pass(SECOND);
     let mut world = world.restart_from_checkpoint().unloading();

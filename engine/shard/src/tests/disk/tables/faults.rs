@@ -1,7 +1,6 @@
 //! Crashes, deletions and full disks at each step of the work on tables, and damaged tables.
 
 use model::api::{List, ListOrder, Reply};
-use model::cluster::PROTOCOL_6;
 use model::command::legacy::CreateExpiring;
 use model::command::{Command, Principal};
 use model::error::Code;
@@ -12,22 +11,9 @@ use model::request::Query;
 use super::{SECOND, chat, titled, with_chats};
 use crate::effect::FileName;
 use crate::start::offline;
+use crate::tests::frozen::{self, CHATS, CHECKPOINT_FORMATS};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{OLD_FILES, World, append, open};
-
-const CHATS: usize = 12;
-
-/// A shard whose next flush converts a checkpoint with all sessions.
-fn before_conversion() -> World {
-    let mut world = World::new(4, 1 << 20);
-    world.speak(OLD_FILES);
-    world.add_chats(0..CHATS - 2);
-    world.rest();
-    world.add_chats(CHATS - 2..CHATS);
-    assert!(world.tables().is_empty());
-    world.speak(PROTOCOL_6);
-    world
-}
+use crate::tests::world::{World, append, creation, open};
 
 /// A shard whose next flush starts a merge. Each table has a version of each chat.
 fn before_merge() -> World {
@@ -48,7 +34,9 @@ fn contents(world: &mut World, first: usize) -> Vec<Reply> {
 
 /// Interrupts a flush, and what follows from it, after each number of steps.
 fn at_each_step(interrupt: impl Fn(World) -> World, first_kept: usize) {
-    for (begin, merges) in [(before_conversion as fn() -> World, 0), (before_merge, 1)] {
+    for old_format in CHECKPOINT_FORMATS.map(Some).into_iter().chain([None]) {
+        let begin = || old_format.map_or_else(before_merge, frozen::with_checkpoint);
+        let merges = u64::from(old_format.is_none());
         let expected = contents(&mut begin(), first_kept);
         for steps in 0.. {
             let mut world = begin();
@@ -243,7 +231,7 @@ fn with_one_table(first_expiring: usize, chats: usize) -> World {
     let mut world = World::new(4, 1 << 20);
     // Few batches start no flush.
     for name in (0..first_expiring).map(chat) {
-        world.ask(Command::Create(titled(&name, "ada")));
+        world.ask(creation(titled(&name, "ada")));
     }
     world.run();
     for name in (0..first_expiring).map(chat) {
@@ -251,7 +239,7 @@ fn with_one_table(first_expiring: usize, chats: usize) -> World {
     }
     for name in (first_expiring..chats).map(chat) {
         let (create, expiry) = (titled(&name, "ada"), Expiry::After(3_600));
-        world.ask(Command::CreateExpiring(Box::new(CreateExpiring { create, expiry })));
+        world.ask(creation(CreateExpiring { create, expiry }));
     }
     world.run();
     world.rest();
@@ -294,19 +282,6 @@ fn a_damaged_record_does_not_keep_other_sessions_from_expiring() {
         assert!(slot.is_none_or(|it| world.shard.machine.sessions.get(it).is_expired()));
     }
     assert_eq!(world.shard.machine.residency.unloaded, 3);
-}
-
-#[test]
-fn a_conversion_without_room_is_not_repeated_at_once() {
-    let mut world = before_conversion();
-    world.shard.options.session_cache_bytes = Some(3_000);
-    world.disk.full_for_files = true;
-    world.rest();
-    world.disk.full_for_files = false;
-    (0..20).for_each(|_| world.pass(SECOND));
-    assert!(world.tables().is_empty());
-    (0..60).for_each(|_| world.pass(SECOND));
-    assert!(!world.tables().is_empty());
 }
 
 #[test]

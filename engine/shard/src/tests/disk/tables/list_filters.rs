@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::api::{List, ListOrder, Reply};
-use model::command::Command;
 use model::ids::Micros;
 use model::request::Query;
 
@@ -13,7 +12,7 @@ use crate::tables::Tables;
 use crate::tables::builder::{Builder, FilterPlan};
 use crate::tables::keys::{self, KeyRange, Section};
 use crate::tables::table::{LISTS_FILTERED, Table};
-use crate::tests::world::{World, append, options};
+use crate::tests::world::{World, append, creation, options};
 
 /// The users in each table of [`three_tables`]. Each has one chat.
 const USERS: usize = 100;
@@ -37,7 +36,7 @@ impl World {
     /// Creates a chat for each of some users, and flushes them.
     pub(super) fn add_users(&mut self, numbers: impl Iterator<Item = usize>) {
         for number in numbers {
-            self.ask(Command::Create(titled(&chat(number), &format!("u{number}"))));
+            self.ask(creation(titled(&chat(number), &format!("u{number}"))));
         }
         self.run();
         self.rest();
@@ -87,7 +86,7 @@ fn a_sidebar_reads_only_the_tables_of_its_user() {
 #[test]
 fn a_table_with_only_a_later_activity_of_a_chat_is_searched() {
     let mut world = three_tables();
-    world.answer(Command::Create(titled("newer", "u7")));
+    world.answer(creation(titled("newer", "u7")));
     world.rest();
     world.pass(super::DAY);
     world.append(append(&chat(7), None, "later")).unwrap();

@@ -9,7 +9,7 @@ use model::request::Query;
 use super::{chat, titled};
 use crate::effect::{Input, NoPeers, perform};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append};
+use crate::tests::world::{World, append, creation};
 
 const CHATS: usize = 300;
 
@@ -59,7 +59,7 @@ fn a_list_leaves_most_reads_to_requests() {
     // The keys share a page, and the records take many.
     for name in (0..CHATS).map(chat) {
         let title = Some("x".repeat(8_000).into());
-        world.answer(Command::Create(Create { title, ..titled(&name, "ada") }));
+        world.answer(creation(Create { title, ..titled(&name, "ada") }));
     }
     let mut world = world.restart_from_checkpoint();
     let (ticket, mut effects) = (world.ask(Query::List(after_first(1_000))), Vec::new());
@@ -81,7 +81,7 @@ fn a_later_page_shows_the_changes_that_the_tables_lack() {
     let mut world = cold();
     world.disk.full_for_files = true;
     (1..=2).for_each(|number| drop(world.answer(delete(&chat(number)))));
-    world.answer(Command::Create(titled(&chat(2), "bo")));
+    world.answer(creation(titled(&chat(2), "bo")));
     assert_eq!(ids(&world.answer(Query::List(after_first(2)))), [2, 3].map(chat));
     let of_ada = List { metadata: vec![("user".into(), "ada".into())], ..after_first(2) };
     assert_eq!(ids(&world.answer(Query::List(of_ada))), [3, 4].map(chat));
@@ -170,7 +170,7 @@ fn an_older_session_that_takes_an_id_during_a_page_by_activity_does_not_end_that
     world.ask(delete(&reused));
     world.run_some(20);
     world.now.wall.0 = long_ago;
-    let creation = world.ask(Command::Create(titled(&reused, "ada")));
+    let creation = world.ask(creation(titled(&reused, "ada")));
     world.run_some(30);
     assert!(
         matches!(&world.clients.replies[&creation], Reply::Session(row) if row.created_at.0 == long_ago)
@@ -188,7 +188,7 @@ fn two_filters_read_their_keys_and_not_each_chat() {
         let (app, is_open) = (["ios", "web"][number % 2], number % 2 == 0 || number % 1_000 == 1);
         let metadata = format!(r#"{{"app":"{app}","open":"{is_open}"}}"#).into();
         let title = Some("x".repeat(2_000).into());
-        world.answer(Command::Create(Create { title, metadata, ..titled(&chat(number), "") }));
+        world.answer(creation(Create { title, metadata, ..titled(&chat(number), "") }));
     }
     let mut world = world.restart_from_checkpoint();
     for order in [ListOrder::ById, ListOrder::Recent(None)] {

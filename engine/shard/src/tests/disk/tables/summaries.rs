@@ -7,7 +7,7 @@ use model::ids::Instant;
 use super::list_filters::sidebar;
 use super::{SECOND, chat, titled};
 use crate::files::file_set::locks::Lock;
-use crate::tests::world::{World, id};
+use crate::tests::world::{World, creation, id};
 use crate::{ListProbe, ListSummary};
 
 impl World {
@@ -86,7 +86,7 @@ fn a_summary_has_the_keys_that_a_flush_has_missed_or_failed_to_write() {
     world.disk.hold_files = true;
     world.add_users(3..4);
     assert!(world.shard.files.locks.is_held(Lock::Checkpoint));
-    world.answer(Command::Create(titled(&chat(4), "u4")));
+    world.answer(creation(titled(&chat(4), "u4")));
     world.disk.hold_files = false;
     world.disk.release();
     world.run();

@@ -2,8 +2,8 @@
 
 use model::api::{EventsPage, Reply, SessionRow};
 use model::cluster::MemberId;
-use model::command::legacy::CreateExpiring;
 use model::command::{Command, Create};
+use model::creation::CreateSession;
 use model::ending::Holder;
 use model::error::Code;
 use model::expiry::Expiry;
@@ -98,9 +98,9 @@ impl World {
         let mut waiting: Vec<(SessionId, Time)> = Vec::new();
         for chat in names("brief") {
             let create = Create { title: Some(EXPIRED_TEXT.into()), ..plain_chat(&chat) };
-            let create = CreateExpiring { create, expiry: Expiry::After(TTL_SECONDS) };
+            let create = CreateSession::empty(create, Some(Expiry::After(TTL_SECONDS)), None);
             let began = self.now();
-            self.carry_out_beside(patient, &Command::CreateExpiring(Box::new(create)))?;
+            self.carry_out_beside(patient, &Command::CreateSession(Box::new(create)))?;
             let created_at = self.row_of(&chat).map(|row| row.created_at);
             if created_at.is_some_and(|at| at < true_wall(began) || true_wall(self.now()) < at) {
                 return Err(format!("{chat} is dated {created_at:?} at {:?}", true_wall(began)));
