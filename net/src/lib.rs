@@ -172,7 +172,6 @@ impl CoreListeners {
         if let Some(operator) = config.operator.filter(|_| gateway.core() == 0) {
             operator::report(&gateway, operator.clone(), config.exposition.history());
             spawn_local(operator::record_zone(gateway.clone(), operator.clone()));
-            spawn_local(operator::record_upgrade(gateway.clone(), operator.clone()));
             spawn_local(operator::doubling::complete_doublings(gateway.clone()));
             spawn_local(operator::stalled_changes::watch_changes(
                 gateway.clone(),

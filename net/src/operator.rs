@@ -2,11 +2,10 @@
 //! respond to health checks, and `pages` has the web pages. `commands` carries out commands, and
 //! `follow` replicates them to each node. `members` shows which nodes hold which groups, `archive`
 //! the state of the archive. `import` imports sessions, `tenants` moves them to other tenants,
-//! `zone` records the node's zone, `doubling` doubles the groups, `upgrade` records that all nodes
-//! are upgraded. `problems` finds what is wrong, for `overview` and for the alerts' `gauges`.
-//! `callers` shows and restricts callers, and `restriction_copy` archives those restrictions.
-//! `replication` tells a backup whether the node is behind. `stalled_changes` notices moves,
-//! doublings and drains that make no progress.
+//! `zone` records the node's zone, and `doubling` doubles the groups. `problems` finds what is
+//! wrong, for `overview` and for the alerts' `gauges`. `callers` shows and restricts callers, and
+//! `restriction_copy` archives those restrictions. `replication` tells a backup whether the node is
+//! behind. `stalled_changes` notices moves, doublings and drains that make no progress.
 
 mod archive;
 mod callers;
@@ -30,13 +29,11 @@ pub(crate) mod stalled_changes;
 mod start;
 pub(crate) mod startup_listener;
 mod tenants;
-mod upgrade;
 mod zone;
 
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use gauges::OtherArchive;
@@ -76,7 +73,6 @@ pub(crate) use problems::judge;
 pub use reconciliation::Reconciliation;
 pub(crate) use restriction_copy::copy_restrictions;
 pub(crate) use start::{start, starting_overview};
-pub(crate) use upgrade::record_upgrade;
 pub(crate) use zone::record_zone;
 
 /// How long a request for the ready nodes waits for nodes that have not reported yet whether they
@@ -153,7 +149,6 @@ pub struct Operator {
     stalled_changes: StalledChanges,
     pub(crate) core_threads: CoreThreads,
     reconciliation: Reconciliation,
-    has_heard_older_node: Arc<AtomicBool>,
 }
 
 /// What the handler of an operator's request works with.
@@ -179,7 +174,6 @@ impl Operator {
             stalled_changes: StalledChanges::default(),
             core_threads: CoreThreads::default(),
             reconciliation: Reconciliation::default(),
-            has_heard_older_node: Arc::default(),
         }
     }
 

@@ -192,8 +192,8 @@ pub struct UnarchivedRow {
     pub context: Option<Box<ContextState>>,
     /// See [`NumberedLife::generation`].
     pub generation: u64,
-    /// The session's [record](crate::archived) as of `row.last_seq`. `None` before protocol 5, for
-    /// a keeper, during an import, and beyond `SESSION_RECORD_BYTES_MAX`.
+    /// The session's [record](crate::archived) as of `row.last_seq`. `None` for a keeper, during
+    /// an import, and beyond `SESSION_RECORD_BYTES_MAX`.
     pub record: Option<Box<[u8]>>,
     /// `None` until the session has a mark of the layout `packed` in this archive.
     pub progress: Option<PackedProgress>,
@@ -518,11 +518,10 @@ pub enum Follow {
     /// Changes of sessions, from now on.
     Changes(Watch),
     /// A session's events, as a [later step](crate::request::Request::is_confirmed) of a read.
-    /// Another node needs protocol 7.
     Confirmed(TailOpen),
-    /// Protocol 7: the [result](TailMessage::Result) of a read, and then its tail if it has one.
+    /// The [result](TailMessage::Result) of a read, and then its tail if it has one.
     Delegated(Box<DelegatedRead>),
-    /// Protocol 7: changes, as a later step of a read.
+    /// Changes, as a later step of a read.
     ConfirmedChanges(Watch),
 }
 

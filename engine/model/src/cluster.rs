@@ -7,16 +7,10 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{GroupId, hash};
 
-// A check for a feature names the protocol that brought it. It never names the newest one, which
-// changes with each release.
-
-/// The peer protocol of 0.4.0. A cluster uses its forms until it has recorded a later protocol.
-pub const PROTOCOL_6: u16 = 6;
-/// The peer protocol since 0.5.0, which a handshake requires. Its new forms begin once the cluster
-/// has recorded that all its nodes speak it.
+/// The peer protocol since 0.5.0.
 pub const PROTOCOL_7: u16 = 7;
-/// The oldest and the newest peer protocol whose forms this program uses.
-pub const PEER_PROTOCOLS: (u16, u16) = (PROTOCOL_6, PROTOCOL_7);
+/// The oldest and the newest peer protocol that this program speaks.
+pub const PEER_PROTOCOLS: (u16, u16) = (7, 7);
 
 /// A node's name in the configuration: unique in its cluster, and the same after every restart.
 /// Never empty.

@@ -128,7 +128,7 @@ codes! {
     InternalError            "internal_error"             500 Unknown "Internal server error";
     RaftTimeout              "raft_timeout"               503 Unknown "Cluster request timed out";
     RaftUnavailable          "raft_unavailable"           503 Unknown "No available replicas";
-    ClusterUpgrading         "cluster_upgrading"          503 No      "Some nodes run an older version that cannot do this yet";
+    ClusterUpgrading         "cluster_upgrading"          503 No      "A doubling needs all nodes, and some are not connected";
     ClusterDivided           "cluster_divided"            503 No      "Other configured nodes belong to another cluster; writes are refused until the conflict is resolved";
     IssuerUnavailable        "issuer_unavailable"         503 No      "The keys of the token's issuer are unavailable";
     ArchiveReadUnavailable   "archive_read_unavailable"   503 No      "Archive read unavailable";

@@ -86,7 +86,7 @@ pub enum OperatorCommand {
     /// Records that all groups have split, so that there are so many. A node says this once it
     /// sees it.
     Doubled(u32),
-    /// Records that all nodes speak this peer protocol. A node says this once it sees it.
+    /// Records that all nodes speak this peer protocol. Only other releases record it.
     Upgraded(u16),
     /// Suspends or resumes a caller, or revokes its tokens.
     Caller(CallerOrder),

@@ -73,10 +73,6 @@ pub const OLDER_NAMES: &[(Metric, &str)] = &[
     (Metric::ArchiveInserted, "fastpaca_archive_inserted_total"),
     (Metric::ArchiveBytesAttempted, "fastpaca_archive_bytes_attempted_total"),
     (Metric::ArchiveBytesInserted, "fastpaca_archive_bytes_inserted_total"),
-    (Metric::ArchiveBatchRows, "fastpaca_archive_batch_rows"),
-    (Metric::ArchiveBatchBytes, "fastpaca_archive_batch_bytes"),
-    (Metric::ArchiveEventBytes, "fastpaca_archive_message_bytes"),
-    (Metric::LearnerWaits, "starcite_newcomer_waits_total"),
 ];
 
 macro_rules! metrics {

@@ -9,7 +9,6 @@ pub mod call;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::{BlocksPage, EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived};
-use crate::cluster::{PROTOCOL_6, PROTOCOL_7};
 use crate::command::Command;
 use crate::context::{Change, Kind, NewestPage};
 use crate::error::Code;
@@ -39,10 +38,9 @@ pub struct Request {
     /// `SessionNotFound`.
     pub created_at: Option<Micros>,
     /// Set for a forwarded command that the leader may propose only in one term.
-    /// Another node needs protocol 7.
     pub attempt: Option<Box<Attempt>>,
     /// Whether the receiving process answered the previous step of the same read. The query then
-    /// needs no heartbeat round. Another node needs protocol 7.
+    /// needs no heartbeat round.
     pub is_confirmed: bool,
 }
 
@@ -124,8 +122,6 @@ pub struct Properties<'a> {
     pub retry_safety: RetrySafety,
     /// Whether it is refused if the session does not exist.
     pub needs_session: bool,
-    /// The first peer protocol that has it.
-    pub since: u16,
 }
 
 /// The effect of a retry of a request that may already have been carried out.
@@ -203,23 +199,19 @@ impl Request {
 impl Query {
     /// The properties of each kind of query.
     pub fn properties(&self) -> Properties<'_> {
-        let (session, since) = match self {
-            Query::Session(session) => (Some(session), PROTOCOL_6),
-            Query::Events(page) => (Some(&page.session), PROTOCOL_6),
-            Query::EventsBefore(page) => (Some(&page.session), PROTOCOL_6),
-            Query::Context(query) => (Some(query.session()), PROTOCOL_6),
-            Query::AppendOutcome(sent) => (Some(&sent.session), PROTOCOL_6),
-            Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PROTOCOL_6),
-            Query::Deletion(session, _) => (Some(session), PROTOCOL_6),
-            Query::Term(session) | Query::Attempt(session, _) => (Some(session), PROTOCOL_7),
-            Query::Sharers(life) => (Some(&life.session), PROTOCOL_6),
-            Query::Blocks(page) => (Some(&page.session), PROTOCOL_6),
-            Query::Record(_, session) | Query::Redactions(session) => (Some(session), PROTOCOL_6),
-            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) | Query::Reconcile(_) => {
-                (None, PROTOCOL_6)
-            }
+        let session = match self {
+            Query::Session(session) | Query::Deletion(session, _) => Some(session),
+            Query::Events(page) => Some(&page.session),
+            Query::EventsBefore(page) => Some(&page.session),
+            Query::Context(query) => Some(query.session()),
+            Query::AppendOutcome(sent) | Query::RunAppendOutcome(_, sent) => Some(&sent.session),
+            Query::Term(session) | Query::Attempt(session, _) => Some(session),
+            Query::Sharers(life) => Some(&life.session),
+            Query::Blocks(page) => Some(&page.session),
+            Query::Record(_, session) | Query::Redactions(session) => Some(session),
+            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) | Query::Reconcile(_) => None,
         };
-        Properties { session, retry_safety: RetrySafety::ReadOnly, needs_session: false, since }
+        Properties { session, retry_safety: RetrySafety::ReadOnly, needs_session: false }
     }
 
     fn bytes(&self) -> usize {

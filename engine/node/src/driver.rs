@@ -263,7 +263,7 @@ impl Driver {
 
     /// All shards may rewrite chunks at the same time, so each may count on its share only.
     fn tell_free_space(&mut self, at: Instant) {
-        let free = self.shard.needs_free_space().then(|| self.disk.free_bytes()).flatten();
+        let free = self.disk.free_bytes();
         if let Some(share) = free.map(|free| free / u64::from(self.hub.placement.shards())) {
             self.shard.step(Input::FreeSpace(share), self.clock.now(at));
         }

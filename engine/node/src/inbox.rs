@@ -78,9 +78,8 @@ pub(crate) struct Inbox(RefCell<State>);
 #[derive(Debug, Default)]
 struct State {
     completions: VecDeque<Completion>,
-    /// Nodes that have connected or disconnected since the last turn, with the protocol of the
-    /// connected ones.
-    links: BTreeMap<MemberId, Option<u16>>,
+    /// Whether a node is connected, for those that have changed since the last turn.
+    links: BTreeMap<MemberId, bool>,
     /// The operators' targets, if they have changed.
     targets: Option<OperatorTargets>,
     /// The latest eviction order.
@@ -176,11 +175,11 @@ impl Inbox {
         true
     }
 
-    /// Notes which protocol another node speaks, or that no connection from it is up.
-    pub(crate) fn link(&self, member: MemberId, protocol: Option<u16>) {
+    /// Notes whether a connection from another node is up.
+    pub(crate) fn link(&self, member: MemberId, is_connected: bool) {
         let state = &mut *self.0.borrow_mut();
         if state.stage != Stage::Closed {
-            state.links.insert(member, protocol);
+            state.links.insert(member, is_connected);
             state.wake();
         }
     }
@@ -247,9 +246,9 @@ impl Inbox {
             turn.push(Input::Disk(completion));
         }
         while turn.len() < INPUTS_PER_TURN
-            && let Some((member, protocol)) = state.links.pop_first()
+            && let Some((member, is_connected)) = state.links.pop_first()
         {
-            turn.push(Input::Link { node: NodeId(member.0), protocol });
+            turn.push(Input::Link { node: NodeId(member.0), is_connected });
         }
         if turn.len() < INPUTS_PER_TURN
             && let Some(targets) = state.targets.take()

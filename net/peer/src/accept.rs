@@ -145,7 +145,7 @@ async fn meet(
     let unknown = |broken: Broken| (None, broken);
     let (lane, hello) = incoming.expect(None, Kind::Hello).await.map_err(unknown)?;
     let nonce = random_nonce().map_err(Broken::NoRandom).map_err(unknown)?;
-    let local = core.local();
+    let local = core.common.local.clone();
     let (mut acceptor, challenge) =
         Acceptor::hello(local, &hello, nonce).map_err(|failure| unknown(failure.into()))?;
     if acceptor.lane() != lane {
@@ -235,9 +235,8 @@ impl Core {
     /// Reports to the shards, and in the log, which nodes are connected.
     fn log_news(&self, remote: &RemoteNode) -> impl FnMut(News) {
         let (gateway, name) = (self.gateway.clone(), remote.identity.name.clone());
-        let version = remote.version;
         move |(member, up)| {
-            gateway.link(member, up.then_some(version));
+            gateway.link(member, up);
             let text = if up { "peer connected" } else { "peer disconnected" };
             tracing::info!(node = %name, %member, "{text}");
         }

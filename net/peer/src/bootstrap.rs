@@ -13,7 +13,7 @@ use std::sync::{Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use model::cluster::{MemberId, NodeName};
+use model::cluster::{MemberId, NodeName, PEER_PROTOCOLS};
 use model::config::{ClusterConfig, Discovery, Host, NodeEntry};
 use model::doubling::fits;
 use model::limits::GROUPS_MAX;
@@ -22,7 +22,7 @@ use runtime::rt::listen_blocking;
 
 use super::book::listed;
 use super::frame::{Kind, Lane};
-use super::handshake::{Acceptor, Failure, Identity, LocalNode, Refusal, VERSIONS, judge_name};
+use super::handshake::{Acceptor, Failure, Identity, LocalNode, Refusal, judge_name};
 use super::keys::{Key, Nonce};
 use super::listing::Listing;
 use super::log_throttle::LogThrottle;
@@ -175,7 +175,11 @@ impl NewNode {
         listener.set_nonblocking(true)?;
         let meeting = Meeting {
             cluster,
-            local: LocalNode { key: Key::new(secret), own: self.identity(), versions: VERSIONS },
+            local: LocalNode {
+                key: Key::new(secret),
+                own: self.identity(),
+                versions: PEER_PROTOCOLS,
+            },
             plan,
             credentials: self.credentials.as_ref(),
             heard: Mutex::default(),

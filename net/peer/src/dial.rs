@@ -183,7 +183,7 @@ async fn meet(
     incoming: &mut Incoming<'_>,
     outgoing: &mut Outgoing<'_>,
 ) -> Result<PeerSession, Broken> {
-    let local = core.local();
+    let local = core.common.local.clone();
     let own_core = u32::try_from(core.gateway.core()).expect("cores are few");
     let nonce = random_nonce().map_err(Broken::NoRandom)?;
     let (mut dialer, hello) = Dialer::begin(local, lane, own_core, nonce);
@@ -223,7 +223,6 @@ impl Talker<'_> {
         offer: &Offer<'_>,
     ) -> Result<Infallible, Broken> {
         let mut batch = Vec::new();
-        let core = self.core;
         self.send(Kind::Beat, 0, |_| ()).await?;
         loop {
             let waiting = or(queue.waiting(), offer.waiting());
@@ -232,8 +231,7 @@ impl Talker<'_> {
             }
             queue.take(PEER_BATCH_BYTES, &mut batch);
             if !batch.is_empty() {
-                self.send(Kind::Turn, batch.len(), |out| M::encode(&batch, &core.gateway, out))
-                    .await?;
+                self.send(Kind::Turn, batch.len(), |out| M::encode(&batch, out)).await?;
                 batch.clear();
             }
             let relayed = offer.take();

@@ -17,16 +17,12 @@
 
 use std::fmt;
 
-use model::cluster::{MemberId, NodeName, PEER_PROTOCOLS, PROTOCOL_7};
+use model::cluster::{MemberId, NodeName};
 use model::config::NUM_GROUPS;
 use shard::Take;
 
 use super::frame::Lane;
 use super::keys::{Key, Nonce, PROOF_BYTES, Seal, Side};
-
-/// The first and the last version of the peer protocol that a handshake accepts. A cluster that has
-/// not recorded its upgrade still uses older forms on such a connection.
-pub(crate) const VERSIONS: (u16, u16) = (PROTOCOL_7, PEER_PROTOCOLS.1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
@@ -97,7 +93,7 @@ macro_rules! refusals {
 refusals! {
     /// The two nodes have no version of the peer protocol in common.
     Version = 1, "the two releases cannot serve together: upgrade through each release in turn, or stop all nodes and start them with the newest; \
-                  after a recorded upgrade no node can go back; docs/operating/upgrades.md has the steps";
+                  docs/operating/upgrades.md has the steps";
     /// It belongs to another cluster.
     Cluster = 2, "it belongs to another cluster";
     /// Its cluster has another number of groups.
@@ -201,8 +197,6 @@ pub(crate) struct RemoteNode {
     pub(crate) identity: Identity,
     /// The core of the other node that dials.
     pub(crate) core: u32,
-    /// The version of the peer protocol; 0 if the two have none in common.
-    pub(crate) version: u16,
 }
 
 /// The dialing side.
@@ -353,7 +347,7 @@ impl Acceptor {
         let identity = Identity::take(&mut rest).filter(|_| rest.0.is_empty());
         let identity = identity.ok_or(Failure::Malformed)?;
         self.introduction = body.to_vec();
-        Ok(RemoteNode { identity, core: self.core, version: self.version.unwrap_or(0) })
+        Ok(RemoteNode { identity, core: self.core })
     }
 
     /// Accepts the other node or refuses it. Returns the body of the Welcome, and the session if

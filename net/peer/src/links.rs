@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::cluster::{MemberId, NodeName};
+use model::cluster::{MemberId, NodeName, PEER_PROTOCOLS};
 use model::config::ClusterConfig;
 use node::{Founding, Gateway};
 use runtime::rt::{self, TcpListener};
@@ -21,7 +21,7 @@ use super::book::Book;
 use super::callers::Callers;
 use super::connections::Connections;
 use super::frame::Lane;
-use super::handshake::{Identity, LocalNode, VERSIONS};
+use super::handshake::{Identity, LocalNode};
 use super::keys::Key;
 use super::log_throttle::LogThrottle;
 use super::meters::PeerMeters;
@@ -95,7 +95,7 @@ impl Links {
             made_at,
             started_at,
         };
-        let local = LocalNode { key: Key::new(secret), own, versions: VERSIONS };
+        let local = LocalNode { key: Key::new(secret), own, versions: PEER_PROTOCOLS };
         let book = Book::start(&cluster);
         let (standing, log_throttle) = (Connections::default(), LogThrottle::default());
         let common = Common {
@@ -163,16 +163,6 @@ impl CoreLinks {
         rt::spawn_local(accept::accept(Rc::clone(&core), self.listener));
         rt::spawn_local(accept::take_over(Rc::clone(&core)));
         rt::spawn_local(dial_all(core));
-    }
-}
-
-impl Core {
-    /// This node for a handshake. It refuses nodes that are older than the protocol that the
-    /// cluster has recorded: they could not read what has been written since.
-    pub(crate) fn local(&self) -> LocalNode {
-        let mut local = self.common.local.clone();
-        local.versions.0 = local.versions.0.max(self.gateway.protocol());
-        local
     }
 }
 

@@ -1,6 +1,6 @@
 //! Messages that wait for a connection to another node, on any lane.
 
-use node::{ClientMessage, Gateway, Message, PeerLane};
+use node::{ClientMessage, Message, PeerLane};
 use shard::peer::PeerMessage;
 
 use super::frame::Lane;
@@ -25,17 +25,17 @@ pub(crate) fn shards_lane(lane: Lane) -> Option<PeerLane> {
 /// A message that is sent in batches.
 pub(crate) trait Batched: Message + Sized {
     /// Appends messages, at least one, to a vector, as the body of a `Turn` frame.
-    fn encode(batch: &[Self], gateway: &Gateway, out: &mut Vec<u8>);
+    fn encode(batch: &[Self], out: &mut Vec<u8>);
 }
 
 impl Batched for PeerMessage {
-    fn encode(batch: &[PeerMessage], _: &Gateway, out: &mut Vec<u8>) {
+    fn encode(batch: &[PeerMessage], out: &mut Vec<u8>) {
         turn::encode(batch, out);
     }
 }
 
 impl Batched for ClientMessage {
-    fn encode(batch: &[ClientMessage], gateway: &Gateway, out: &mut Vec<u8>) {
-        requests::encode(batch, gateway.protocol(), out);
+    fn encode(batch: &[ClientMessage], out: &mut Vec<u8>) {
+        requests::encode(batch, out);
     }
 }

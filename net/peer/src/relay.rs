@@ -43,7 +43,7 @@ async fn hand_over<M: Batched>(
             queue.take(PEER_BATCH_BYTES, &mut batch);
             let messages = batch.len();
             let mut body = Vec::new();
-            M::encode(&batch, gateway, &mut body);
+            M::encode(&batch, &mut body);
             batch.clear();
             connection.send(EncodedBatch { core, messages, body }).await;
         }

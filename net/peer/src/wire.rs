@@ -67,7 +67,6 @@ enum WireMessage<'a> {
     NoRoom {
         group: GroupId,
     },
-    /// From protocol 7.
     PulseWithVitals(WirePulse, u8, Vitals),
 }
 
@@ -138,7 +137,6 @@ enum WireBody<'a> {
     Rejoin { last: WirePlace, life: u64 },
     RejoinReply { remembered: u64, last: WirePlace, life: u64, voters: Vec<u64> },
     MembershipQuery { node: u64 },
-    // From protocol 7.
     ConfirmingReadRequest { context: u64 },
 }
 

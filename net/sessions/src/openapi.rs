@@ -41,7 +41,6 @@ const BODY_REFUSALS: &[Code] = &[
     Code::RequestTimeout,
     Code::PayloadTooLarge,
     Code::UnsupportedMediaType,
-    Code::ClusterUpgrading,
     Code::SessionImporting,
 ];
 

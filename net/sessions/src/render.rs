@@ -247,7 +247,7 @@ pub fn holder(holder: Holder, name: impl Fn(MemberId) -> Option<String>) -> Stri
 pub struct Numbered {
     pub producer_seq: u64,
     /// The time from the body's first byte to its last. Behind a proxy that buffers, it is about 0.
-    pub streamed_ms: Option<u128>,
+    pub streamed_ms: u128,
 }
 
 /// What the log has of a stream.
@@ -291,10 +291,7 @@ fn write_lines(out: &mut Vec<u8>, lines: &LinesReply, numbered: Option<Numbered>
     }
     write(out, format_args!("\"events\":{count}"));
     let Some(Numbered { producer_seq, streamed_ms }) = numbered else { return };
-    write(out, format_args!(",\"producer_seq\":{producer_seq}"));
-    if let Some(streamed_ms) = streamed_ms {
-        write(out, format_args!(",\"streamed_ms\":{streamed_ms}"));
-    }
+    write(out, format_args!(",\"producer_seq\":{producer_seq},\"streamed_ms\":{streamed_ms}"));
 }
 
 /// A run that has begun.

@@ -14,7 +14,6 @@ use hyper::{HeaderMap, StatusCode};
 use model::api::TailMessage;
 use model::call;
 use model::canonical::fingerprint_of;
-use model::cluster::PROTOCOL_7;
 use model::command::view::With;
 use model::error::Code;
 use model::ids::{Seq, SessionId};
@@ -109,10 +108,8 @@ impl Options {
         self.producer_seq.map_or(0, |first| first - 1)
     }
 
-    fn numbered(&self, client: &Client<'_>, streamed: Duration) -> Option<Numbered> {
-        // `streamed_ms` invites further uploads, which a node of 0.4.0 would number from 1.
-        let is_upgraded = PROTOCOL_7 <= client.shared.gateway.protocol();
-        let streamed_ms = is_upgraded.then_some(streamed.as_millis());
+    fn numbered(&self, streamed: Duration) -> Option<Numbered> {
+        let streamed_ms = streamed.as_millis();
         self.producer_seq.map(|producer_seq| Numbered { producer_seq, streamed_ms })
     }
 }
@@ -172,8 +169,7 @@ pub(super) async fn append(
     let life = match found {
         Ok(life) => life,
         Err(problem) => {
-            let mut refused =
-                refused(&problem, &known, options.numbered(client, Duration::ZERO), 0);
+            let mut refused = refused(&problem, &known, options.numbered(Duration::ZERO), 0);
             reply::end_connection(&mut refused);
             return Ok(refused);
         }
@@ -199,7 +195,7 @@ pub(super) async fn append(
     let after_done = upload.splitter.after_done.as_deref().filter(|_| upload.is_complete);
     let known = &upload.known;
     let streamed = upload.arrivals.map_or(Duration::ZERO, |(first, latest)| latest - first);
-    let numbered = options.numbered(client, streamed);
+    let numbered = options.numbered(streamed);
     let mut answer = match outcome {
         Ok(()) => reply::json(StatusCode::OK, render::piped(known, numbered, after_done)),
         Err(problem) => refused(&problem, known, numbered, upload.count),

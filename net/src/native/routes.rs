@@ -251,12 +251,12 @@ pub(super) fn details(operation: Operation) -> Details {
         ]),
         O::ChangeSessionByForm => details(O::ChangeSession).unread_members(&["_method"]),
         O::HideSession | O::ShowSession | O::CloseSession => {
-            Details::json("Session").errors(&[Code::ClusterUpgrading, Code::SessionImporting])
+            Details::json("Session").errors(&[Code::SessionImporting])
         }
         O::DeleteSession => Details::json("Deleted")
             .parameters(deletion_parameters())
-            .errors(&[Code::InvalidParameter, Code::ClusterUpgrading]),
-        O::ReadDeletion => Details::json("Deletion").errors(&[Code::ClusterUpgrading]),
+            .errors(&[Code::InvalidParameter]),
+        O::ReadDeletion => Details::json("Deletion"),
         O::RedactEvents => Details::json("Redactions")
             .body("SeqRange")
             .parameters([life(), parameter("forks", FORKS, &sessions::openapi::boolean())])
@@ -265,9 +265,8 @@ pub(super) fn details(operation: Operation) -> Details {
                 Code::ResumeInvalidated,
                 Code::ForksKeepText,
                 Code::SessionImporting,
-                Code::ClusterUpgrading,
             ]),
-        O::ReadRedactions => Details::json("Redactions").errors(&[Code::ClusterUpgrading]),
+        O::ReadRedactions => Details::json("Redactions"),
         O::StartRun => {
             Details::json("RunStarted").created().also(200, REPEATED).body("RunInput").errors(&[
                 Code::InvalidParameter,
@@ -292,11 +291,9 @@ pub(super) fn details(operation: Operation) -> Details {
             // TanStack AI's `joinRun` adds the first two. The stream always has payloads alone.
             .unread_parameters(&["offset", "runId", "view"])
             .errors(&[Code::InvalidCursor, Code::InvalidParameter, Code::ResumeInvalidated]),
-        O::RenewRun => Details::json("RunRenewed").parameters([run(false)]).errors(&[
-            Code::RunEnded,
-            Code::ClusterUpgrading,
-            Code::SessionImporting,
-        ]),
+        O::RenewRun => Details::json("RunRenewed")
+            .parameters([run(false)])
+            .errors(&[Code::RunEnded, Code::SessionImporting]),
         O::StopRun => Details::json("RunStopping")
             .also(204, NO_RUN)
             .parameters([run(true)])
@@ -308,10 +305,9 @@ pub(super) fn details(operation: Operation) -> Details {
             .parameters([run(false)])
             .body("RunEndInput")
             .errors(&[Code::InvalidParameter, Code::RunEnded]),
-        O::FollowChanges => Details::events()
-            .unread_parameters(OF_POLYFILLS)
-            .unread_parameters(&["lastEventId"])
-            .errors(&[Code::ClusterUpgrading]),
+        O::FollowChanges => {
+            Details::events().unread_parameters(OF_POLYFILLS).unread_parameters(&["lastEventId"])
+        }
         O::IssueToken => Details::json("IssuedToken").body("TokenRequest").errors(&[
             Code::InvalidIssueRequest,
             Code::ForbiddenTenant,

@@ -223,8 +223,8 @@ pub(super) fn ownership_problem(archive: &ArchiveReport) -> Option<(Cause, Strin
     Some((Cause::ArchiveNotOwned, text))
 }
 
-/// A warning if nodes use different archives. Nodes of older versions do not report theirs, and a
-/// node that has not reached its archive does not know its id.
+/// A warning if nodes use different archives. A node that has not reached its archive does not know
+/// its id.
 pub(super) fn disagreement(nodes: &[NodeRow]) -> Option<String> {
     let mut seen: BTreeMap<String, &str> = BTreeMap::new();
     for node in nodes.iter().filter(|node| node.data) {

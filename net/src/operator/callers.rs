@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use http::{Connection, Params, Problem, Request, body};
-use model::cluster::PROTOCOL_7;
 use model::error::Code;
 use model::ids::Micros;
 use model::intent::{CallerAction, CallerName, CallerOrder, OperatorCommand, Restrictions};
@@ -149,11 +148,6 @@ async fn audited(ops: OpsClient<'_>, order: CallerOrder) -> Result<(), Problem> 
 }
 
 async fn record(gateway: &Gateway, operator: &Operator, order: CallerOrder) -> Result<(), Problem> {
-    if order.action == CallerAction::Revoke {
-        let advice = "an older node would ignore a revocation, so start or upgrade them, or \
-                      suspend the backend";
-        operator.require_protocol(gateway, PROTOCOL_7, advice).await?;
-    }
     check_room(gateway.stopper().status().intent().restrictions(), &order)
         .map_err(|cause| Problem::because(Code::InvalidParameter, cause))?;
     let seq = say(gateway, OperatorCommand::Caller(order), None).await?;

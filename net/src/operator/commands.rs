@@ -2,11 +2,10 @@
 //! few nodes, is refused. A valid one is recorded only if no other command was recorded since the
 //! check.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use model::cluster::{NodeName, PEER_PROTOCOLS, PROTOCOL_7};
-use model::config::{CLUSTER_NODES, NODES_MAX, NodeEntry};
+use model::cluster::NodeName;
+use model::config::{NODES_MAX, NodeEntry};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Seq};
 use model::intent::{self, Intent, OperatorCommand};
@@ -111,14 +110,11 @@ impl Operator {
         Ok((node.clone(), Some(OperatorCommand::Remove(node))))
     }
 
-    /// The nodes that this one reaches, itself included, each with its peer protocol.
-    pub(super) fn connected(&self, gateway: &Gateway) -> BTreeMap<NodeName, u16> {
-        let with_protocol = |node: NodeName| {
-            let speaks = |protocol: &u16| gateway.all_speak(std::slice::from_ref(&node), *protocol);
-            let protocol = (PEER_PROTOCOLS.0..=PEER_PROTOCOLS.1).rfind(speaks)?;
-            Some((node, protocol))
-        };
-        self.known(gateway.stopper().status()).into_iter().filter_map(with_protocol).collect()
+    /// The nodes that this one reaches, itself included.
+    pub(super) fn connected(&self, gateway: &Gateway) -> Vec<NodeName> {
+        let mut nodes = self.known(gateway.stopper().status());
+        nodes.retain(|node| gateway.is_connected(node.tag()));
+        nodes
     }
 
     /// The node that an operator wants to add or to give a new address, and the command for it;
@@ -127,7 +123,7 @@ impl Operator {
         &self,
         intent: &Intent,
         text: &str,
-        connected: &BTreeMap<NodeName, u16>,
+        connected: &[NodeName],
     ) -> Result<Decided, Refusal> {
         let cluster = &self.config.cluster;
         if cluster.is_alone() {
@@ -144,8 +140,7 @@ impl Operator {
                 return Err(invalid(text));
             }
         }
-        let refuse = |code: Code, text: String| Refusal { message: text.into(), ..code.into() };
-        let is_connected = connected.contains_key(&node.name);
+        let is_connected = connected.contains(&node.name);
         let known = places.iter().copied().find(|known| known.name == node.name);
         let former = known.filter(|known| **known != node);
         let configured = cluster.nodes.iter().find(|known| known.name == node.name);
@@ -155,17 +150,7 @@ impl Operator {
             && !intent.is_removed(name)
         {
             let text = format!("{name} is running at {host}:{port}; stop it before you replace it");
-            return Err(refuse(Code::MemberExists, text));
-        }
-        if configured.is_some_and(|configured| *configured != node)
-            && let Some((older, _)) = connected.iter().find(|(_, it)| **it < PROTOCOL_7)
-        {
-            let (name, setting) = (&node.name, CLUSTER_NODES.name);
-            let text = format!(
-                "{older} takes the address of {name} only from {setting}; upgrade {older}, or \
-                 change that setting on all nodes"
-            );
-            return Err(refuse(Code::ClusterUpgrading, text));
+            return Err(Refusal { message: text.into(), ..Code::MemberExists.into() });
         }
         let mut names: Vec<&NodeName> = places.iter().map(|node| &node.name).collect();
         names.push(&node.name);

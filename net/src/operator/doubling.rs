@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use futures_lite::future::or;
-use model::cluster::PROTOCOL_6;
 use model::error::{Code, Refusal};
 use model::ids::Placement;
 use model::intent::{INTENT_SESSION, Intent, OperatorCommand};
@@ -71,7 +70,10 @@ impl Operator {
     /// Refuses unless all nodes are connected, routers too: a node that misses the doubling would
     /// look for sessions in the wrong groups.
     fn check_connections(&self, gateway: &Gateway) -> Result<(), Refusal> {
-        let nodes = self.nodes_lacking(gateway, PROTOCOL_6);
+        let stopper = gateway.stopper();
+        let status = stopper.status();
+        let mut nodes = self.known(status);
+        nodes.retain(|node| !self.is_gone(status, node) && !gateway.is_connected(node.tag()));
         if nodes.is_empty() {
             return Ok(());
         }

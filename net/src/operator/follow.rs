@@ -1,7 +1,7 @@
 //! Replicates operators' commands to this node. They are events of a session that each node tails.
-//! Before the first command there is no such session. Nodes include the last seq they know in their
-//! heartbeats, so a node asks others only when there is something new, and otherwise once in a long
-//! while.
+//! A cluster creates it at its first start, and a single node with its first command. Nodes include
+//! the last seq they know in their heartbeats. So while there is no such session, a node asks only
+//! when there is something new, and otherwise once in a long while.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,8 @@ use futures_lite::future::or;
 use model::api::{TailMessage, TailOpen};
 use model::call;
 use model::cluster::NodeName;
-use model::error::Code;
+use model::error::{Code, Refusal};
+use model::ids::Seq;
 use model::intent::{self, Intent};
 use model::limits::FORWARD_SECONDS;
 use node::{Gateway, NodeStatus, SettingsFile};
@@ -33,7 +34,7 @@ const TIMEOUTS: [Duration; 2] = [Duration::from_millis(400), Duration::from_secs
 /// Why tailing ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ended {
-    /// There are no commands yet.
+    /// The session does not exist.
     Silence,
     /// The tail broke after it was open.
     Broken,
@@ -90,21 +91,20 @@ async fn listen(
         }
         status.set_intent(intent, write, complete);
     };
-    let asked = gateway.request(call::session(intent::session()));
-    let head = match rt::timeout(timeout, asked).await {
-        Some(Ok(row)) => row.last_seq,
-        Some(Err(refusal)) if refusal.code == Code::SessionNotFound => {
-            // With an empty copy, the next start accepts tokens without this request.
-            if let Some(keeper) = operator.config.keeper.as_ref().filter(|_| !callers.has_orders())
-            {
-                keeper.keep(intent);
-            }
-            report(intent, true);
-            return Ended::Silence;
-        }
-        _ => return Ended::Unanswered,
-    };
+    let Ok(last_seq) = find_session(gateway, timeout).await else { return Ended::Unanswered };
+    let head = last_seq.unwrap_or(Seq(0));
+    // With an empty copy, the next start accepts tokens without this request.
+    if let Some(keeper) = &operator.config.keeper
+        && head == Seq(0)
+        && !callers.has_orders()
+    {
+        keeper.keep(intent);
+    }
     report(intent, head <= intent.seq());
+    if last_seq.is_none() {
+        return Ended::Silence;
+    }
+
     let open = TailOpen { session: intent::session(), cursor: intent.seq(), wants_payloads: false };
     let opened = rt::timeout(timeout, gateway.follow(open)).await;
     let Some(Ok(mut tail)) = opened else { return Ended::Unanswered };
@@ -137,4 +137,21 @@ async fn listen(
         );
     }
     Ended::Broken
+}
+
+/// The last seq of the commands' session; `None` if it does not exist.
+async fn find_session(gateway: &Gateway, timeout: Duration) -> Result<Option<Seq>, Refusal> {
+    let read = async || -> Result<Option<Seq>, Refusal> {
+        let row = rt::timeout(timeout, gateway.request(call::session(intent::session()))).await;
+        Ok(call::found(row.ok_or(Code::RaftTimeout)?)?.map(|row| row.last_seq))
+    };
+    let last_seq = read().await?;
+    if last_seq.is_some() || gateway.stopper().status().is_alone() {
+        return Ok(last_seq);
+    }
+
+    // Without a tail, the others could miss a first revocation for `QUIET` if its node dies. Nodes
+    // compete for the creation, and the next read shows whether any has succeeded.
+    let _ = rt::timeout(timeout, gateway.request(intent::create())).await;
+    read().await
 }

@@ -12,7 +12,7 @@ use model::call;
 use model::command::{ArchivedCommand, decode, owned};
 use model::error::{Code, Refusal};
 use model::history::{
-    Import, ImportWith, NUMBER_MAX, OptionalFields, Restore, RestoreStep, RunEvent, is_same_event,
+    Import, NUMBER_MAX, OptionalFields, Restore, RestoreStep, RunEvent, is_same_event,
 };
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
@@ -26,47 +26,23 @@ pub use sessions::shared::archive_lookup::{ArchiveLookup, Lookup, MarkedLife, Ma
 pub const IMPORT_BATCH_SESSIONS_MAX: usize = 256;
 /// How often a part is retried when another import changes the session at the same time.
 const TRIES: u32 = 4;
-const NEEDS_UPGRADE: &str = "an import continues it once all nodes and this command are upgraded";
-
-/// What a command of `import` or `archive restore` asks for.
-#[derive(Debug)]
-enum ImportRequest {
-    /// A part that `starcite import` of 0.2.0 sends.
-    Earlier(Box<ImportWith>),
-    Restore(Restore),
-}
-
-impl ImportRequest {
-    fn session(&self) -> &SessionId {
-        match self {
-            ImportRequest::Earlier(with) => &with.part.session,
-            ImportRequest::Restore(restore) => restore.session(),
-        }
-    }
-}
 
 /// Parses the body of a request, which has the form of a command in the Raft log.
 ///
 /// # Errors
 /// `InvalidParameter`, with what is wrong.
-fn parse(body: &[u8]) -> Result<ImportRequest, Refusal> {
+fn parse(body: &[u8]) -> Result<Restore, Refusal> {
     let invalid = |why: String| Refusal::because(Code::InvalidParameter, why);
-    let earlier = |with| ImportRequest::Earlier(Box::new(with));
-    let request = match decode(body).map_err(invalid)? {
-        ArchivedCommand::Import(part) => earlier(ImportWith::from(owned::<Import>(&**part))),
-        ArchivedCommand::ImportWith(with) => earlier(owned::<ImportWith>(&**with)),
-        ArchivedCommand::Restore(restore) => ImportRequest::Restore(owned(&**restore)),
-        _ => return Err(invalid("the command imports nothing".to_owned())),
+    let ArchivedCommand::Restore(restore) = decode(body).map_err(invalid)? else {
+        return Err(invalid("it is no command of this release's `starcite import`".to_owned()));
     };
-    let checked = match &request {
-        ImportRequest::Earlier(with) => {
-            with.part.check().and_then(|()| check_ranges(&with.part, &with.extras))
-        }
-        ImportRequest::Restore(restore) => restore.check().and_then(|()| {
-            restore.part().map_or(Ok(()), |restored| check_ranges(&restored.part, &restored.extras))
-        }),
-    };
-    checked.map(|()| request).map_err(invalid)
+    let restore: Restore = owned(&**restore);
+
+    restore.check().map_err(invalid)?;
+    if let Some(restored) = restore.part() {
+        check_ranges(&restored.part, &restored.extras).map_err(invalid)?;
+    }
+    Ok(restore)
 }
 
 /// Checks that a part leaves room to count on, and that its session can be read from a disk again.
@@ -106,71 +82,26 @@ enum Imported {
 async fn import(
     gateway: &Gateway,
     operator: &Operator,
-    request: ImportRequest,
+    restore: Restore,
     takes_deleted: bool,
 ) -> Result<Imported, Refusal> {
-    let part = match &request {
-        ImportRequest::Earlier(with) => Some(&with.part),
-        ImportRequest::Restore(restore) => restore.part().map(|restored| &restored.part),
-    };
+    let part = restore.part().map(|restored| &restored.part);
     if let Some(Import { session, made: Some(made), .. }) = part
         && !takes_deleted
         && is_deleted(gateway, session, Micros(made.created_at)).await?
     {
         return Ok(Imported::Deleted);
     }
-    match request {
-        ImportRequest::Earlier(with) => import_part(gateway, *with).await,
-        ImportRequest::Restore(Restore { created_at, step, .. }) => match step {
-            RestoreStep::Part(part) => restore::restore_part(gateway, created_at, *part).await,
-            RestoreStep::EndRun(cut) => {
-                run_end::end_run(gateway, operator.archive_lookup.as_ref(), created_at, cut).await
-            }
-            RestoreStep::Attach(step) => {
-                attach::attach(gateway, operator, created_at, step, takes_deleted).await
-            }
-        },
-    }
-}
-
-/// Adds a part with the commands from before protocol 5. They cannot continue a complete session.
-async fn import_part(gateway: &Gateway, mut with: ImportWith) -> Result<Imported, Refusal> {
-    for _ in 0..TRIES {
-        let refusal = match gateway.request(call::import(with.clone())).await {
-            Ok(_) => return Ok(Imported::New),
-            Err(refusal) => refusal,
-        };
-        let is_complete = match refusal.code {
-            Code::SessionExists => true,
-            Code::SessionImporting => false,
-            _ => return Err(refusal),
-        };
-        let part = &mut with.part;
-        let last = compare(gateway, part).await?;
-        let missing = part.next().saturating_sub(last.next().0);
-        if is_complete {
-            let shorter = || differs(format_args!("it ends with event {last}; {NEEDS_UPGRADE}"));
-            return if missing == 0 { Ok(Imported::Known) } else { Err(shorter()) };
+    let Restore { created_at, step, .. } = restore;
+    match step {
+        RestoreStep::Part(part) => restore::restore_part(gateway, created_at, *part).await,
+        RestoreStep::EndRun(cut) => {
+            run_end::end_run(gateway, operator.archive_lookup.as_ref(), created_at, cut).await
         }
-        if last.next().0 < part.first {
-            return Err(refusal);
-        }
-        if part.next() < last.next().0 {
-            // Another import has added events after this part: this one must not end the import
-            // here.
-            let is_opening = part.first == 1 && part.made.is_some();
-            let is_after_events = part.is_last || (part.events.is_empty() && !is_opening);
-            return if is_after_events { Err(refusal) } else { Ok(Imported::Known) };
-        }
-        let known = part.events.len() - usize::try_from(missing).expect("it has no more events");
-        part.events.drain(..known);
-        part.first = last.next().0;
-        let is_more = part.is_last || !part.events.is_empty() || part.has_tables();
-        if !is_more {
-            return Ok(Imported::Known);
+        RestoreStep::Attach(step) => {
+            attach::attach(gateway, operator, created_at, step, takes_deleted).await
         }
     }
-    Err(Code::SessionImporting.into())
 }
 
 /// Whether the session that was created then was deleted, and did not come back since.
@@ -222,17 +153,6 @@ async fn stored(gateway: &Gateway, part: &Import) -> Result<Option<Stored>, Refu
         Err(refusal) => return Err(refusal),
     };
     Ok(Some(Stored { created_at, updated_at, last, is_complete }))
-}
-
-/// Compares a part with the existing session, as far as both have events. Returns the session's
-/// last seq.
-async fn compare(gateway: &Gateway, part: &Import) -> Result<Seq, Refusal> {
-    let stored = stored(gateway, part).await?.ok_or_else(|| differs("it is of another kind"))?;
-    if let Some(made) = &part.made {
-        stored.is_made_at(Micros(made.created_at))?;
-    }
-    compare_events(gateway, part, stored.last).await?;
-    Ok(stored.last)
 }
 
 /// Compares the events of a part with those of its session, which ends with `last`.

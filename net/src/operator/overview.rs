@@ -111,7 +111,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readines
         clock_error_seconds: status.clock_error_seconds(),
         differing_clocks: clocks.map(|node| name_of(&known, *node)).collect(),
         deletions_pending: sum(|shard| shard.gauges.deletions_pending),
-        deletions_by_group: Some(deletions.map(|(group, count)| (group.0, *count)).collect()),
+        deletions_by_group: deletions.map(|(group, count)| (group.0, *count)).collect(),
         erasure_obstacle: first(|shard| shard.erasure_obstacle.clone())
             .or_else(|| overdue_erasure::describe(operator, &shards, &known)),
         stalled_changes: operator.stalled_changes.lock().clone(),
@@ -122,7 +122,6 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readines
         unrepaired_session: first(|shard| Some(shard.unrepaired_session.as_ref()?.as_str().into())),
         chunks_to_repack: sum(|shard| shard.gauges.chunks_to_repack),
         chunks_repacked: sum(|shard| shard.gauges.chunks_repacked),
-        repacking_awaits_upgrade: false,
         sessions: sum(|shard| shard.gauges.sessions),
         tails: sum(|shard| shard.gauges.tails),
         disk_free_bytes: resources.disk_free_bytes,
@@ -131,7 +130,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readines
         session_store_percent: session_store.percent,
         disk_bytes: resources.disk_bytes,
         disk_free_inodes: resources.disk_free_inodes,
-        disk_is_full: Some(shards.iter().any(|shard| shard.is_full)),
+        disk_is_full: shards.iter().any(|shard| shard.is_full),
         backup_shared_bytes: operator.backup_bytes.shared.load(Ordering::Relaxed),
         backup_exclusive_bytes: operator.backup_bytes.exclusive.load(Ordering::Relaxed),
         memory_bytes: resources.memory_bytes,
@@ -159,7 +158,7 @@ fn started_on(provenance: Provenance) -> Option<&'static str> {
     }
 }
 
-/// Whether a node reports that it accepts requests. Nodes of older versions do not report this.
+/// Whether a node reports that it accepts requests.
 pub(crate) fn says_ready(report: &[u8]) -> bool {
     ReceivedReport::parse(report).fields.reason == Some(None)
 }
@@ -220,7 +219,7 @@ pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Bytes {
         problems,
         causes: find(&nodes, groups).into_iter().map(cause).collect(),
         archives: archives(&nodes),
-        deletions_pending: deletions_pending(&rows, &by_tag, cluster.factor),
+        deletions_pending: deletions_pending(&rows, &by_tag),
         leaders: rows.iter().map(leader).collect(),
         groups_moving: moving,
         groups_doubling: intent.doublings().is_running(),
@@ -251,7 +250,7 @@ pub(super) fn state(
 pub(crate) fn hindrance(report: &NodeReport) -> Option<&'static str> {
     // A full node falls behind, and its readiness cannot tell that from a start.
     let lags_at_most = report.reason().is_none_or(|reason| reason == RAFT_SYNC);
-    if report.is_full() && lags_at_most && report.start.is_none() && !report.divided {
+    if report.disk_is_full && lags_at_most && report.start.is_none() && !report.divided {
         return Some("full");
     }
     report.reason().map(|reason| if reason == WRONG_CLOCK { WRONG_CLOCK } else { "starting" })

@@ -75,7 +75,7 @@ pub(super) fn find(nodes: &[NodeRow], groups: GroupCounts) -> Vec<Problem> {
     full_groups.into_iter().chain(problems.into_iter().map(rated)).collect()
 }
 
-/// Groups the nodes by their signing keys, if there are several. Nodes of 0.4.0 report none.
+/// Groups the nodes by their signing keys, if there are several.
 fn different_keys(nodes: &[NodeRow]) -> Option<String> {
     let mut by_key: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in nodes {
@@ -163,8 +163,8 @@ fn of_node(node: &NodeRow) -> Vec<(Cause, String)> {
         // These show no problem.
         chunks_repacked: _, chunks_to_repack: _, core_loads: _, cores: _, cores_for_groups: _,
         deletions_by_group: _, deletions_pending: _, groups_hosted: _, io: _, memory_bytes: _,
-        minutes: _, repacking_awaits_upgrade: _, sessions: _, tails: _, ten_seconds: _,
-        uptime_ms: _, uptime_seconds: _, version: _,
+        minutes: _, sessions: _, tails: _, ten_seconds: _, uptime_ms: _, uptime_seconds: _,
+        version: _,
     } = report;
 
     let mut problems: Vec<(Cause, String)> = Vec::new();
@@ -286,7 +286,7 @@ fn disk(report: &NodeReport) -> Option<(Cause, String)> {
     if report.no_space {
         let inodes = report.disk_free_inodes.filter(|inodes| *inodes < INODES_MIN);
         let inodes = inodes.map(|count| format!(" and {count} inodes")).unwrap_or_default();
-        let state = if report.is_full() { "is full" } else { "lacks the space to copy a group" };
+        let state = if report.disk_is_full { "is full" } else { "lacks the space to copy a group" };
         let text = format!("{state}: its disk has {} MiB{inodes} free{backups}", free / MEBIBYTE);
         return Some((Cause::DiskFull, text));
     }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_lite::future::or;
 use model::api::SessionRow;
 use model::call;
-use model::cluster::PROTOCOL_7;
 use model::command::{Patch, Principal};
 use model::error::{Code, Refusal};
 use model::history::{Import, ImportWith, ImportedSession};
@@ -39,7 +38,7 @@ pub(crate) async fn copy_restrictions(
         loop {
             rt::sleep(pause).await;
             let current = callers.restrictions();
-            if current == copied || gateway.protocol() < PROTOCOL_7 {
+            if current == copied {
                 continue;
             }
             if let Err(refusal) = store(&gateway, &archive, &current).await {

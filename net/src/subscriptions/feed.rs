@@ -76,7 +76,7 @@ pub(super) struct Feed {
     pub(super) bookmark: Option<Bookmark>,
 }
 
-/// Where the next driver looks first. A node of 0.5.0 drops it, and clocks can be wrong, so it
+/// Where the next driver looks first. Feeds of 0.5.0 lack it, and clocks can be wrong, so it
 /// decides only the order of a comparison.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Bookmark {

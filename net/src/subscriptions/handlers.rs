@@ -10,7 +10,6 @@ use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderValue};
 use model::api::{List, ListOrder};
 use model::call;
-use model::cluster::PROTOCOL_7;
 use model::ending::Delete;
 use model::error::Code;
 use model::history::{ImportedSession, OptionalFields};
@@ -362,7 +361,7 @@ impl<'a> Control<'a> {
         let Some((wake, holder)) = read else { return Ok(None) };
         let callers = &self.state.shared.gate.callers.node;
         callers.await_orders().await.map_err(Problem::from)?;
-        if let Some(denial) = holder.and_then(|holder| callers.denial(&holder)) {
+        if let Some(denial) = callers.denial(&holder) {
             return Err(Problem::from(denial).into());
         }
         Ok(Some(wake))
@@ -459,12 +458,12 @@ impl<'a> Control<'a> {
     }
 }
 
-/// What a webhook stores of the client's token. A node of 0.4.0 would drop it.
+/// What a webhook stores of the client's token.
 fn authorization(client: &Client<'_>, settings: &Settings) -> Option<Authorization> {
     let Credential { name, issued_at } = client.caller.credential();
     let by = Authorization { principal: name.principal, issued_at: issued_at.map(|at| at.0) };
     let is_webhook = matches!(settings.delivery, Delivery::Webhook(_));
-    (is_webhook && PROTOCOL_7 <= client.shared.gateway.protocol()).then_some(by)
+    is_webhook.then_some(by)
 }
 
 fn bearer(headers: &HeaderMap) -> Option<&str> {

@@ -2,6 +2,8 @@
 //! made with the first subscription, and lies in a session that no client sees. So all nodes have
 //! the same one, also after a restart.
 
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Problem;
@@ -9,8 +11,6 @@ use model::error::Code;
 use model::ids::SessionId;
 use model::intent::SUBSCRIPTION_STATE;
 use model::json::Json;
-use aws_lc_rs::digest::{SHA256, digest};
-use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 use sessions::auth::callers::Credential;
 use sessions::system;
@@ -96,10 +96,10 @@ impl Signer {
     }
 
     /// The token of the worker that has a wake. It ends in the name of its holder, so that a
-    /// suspension or revocation includes it. The tokens of earlier releases may lack that name.
+    /// suspension or revocation includes it.
     pub(super) fn token(&self, subscription: &str, wake: &WakeName, holder: &Credential) -> String {
         let holder = URL_SAFE_NO_PAD.encode(holder.to_json().to_string());
-        let mac = URL_SAFE_NO_PAD.encode(self.mac(subscription, wake, Some(&holder)).as_bytes());
+        let mac = URL_SAFE_NO_PAD.encode(self.mac(subscription, wake, &holder).as_bytes());
         format!("{}.{}.{mac}.{holder}", wake.generation, wake.id)
     }
 
@@ -108,26 +108,22 @@ impl Signer {
         &self,
         token: &str,
         subscription: &str,
-    ) -> Option<(WakeName, Option<Credential>)> {
+    ) -> Option<(WakeName, Credential)> {
         let mut parts = token.splitn(4, '.');
         let generation = parts.next()?.parse().ok()?;
         let wake = WakeName { id: parts.next()?.into(), generation };
         let mac: [u8; 32] = URL_SAFE_NO_PAD.decode(parts.next()?).ok()?.try_into().ok()?;
-        let holder = parts.next();
+        let holder = parts.next()?;
         // Digests are compared in constant time.
         if self.mac(subscription, &wake, holder) != blake3::Hash::from(mac) {
             return None;
         }
-        let Some(holder) = holder else { return Some((wake, None)) };
         let holder = URL_SAFE_NO_PAD.decode(holder).ok()?;
-        Some((wake, Credential::from_json(Json::parse(&holder).ok()?)))
+        Some((wake, Credential::from_json(Json::parse(&holder).ok()?)?))
     }
 
-    fn mac(&self, subscription: &str, wake: &WakeName, holder: Option<&str>) -> blake3::Hash {
-        let about = match holder {
-            Some(holder) => json!([subscription, wake.id, wake.generation, holder]),
-            None => json!([subscription, wake.id, wake.generation]),
-        };
+    fn mac(&self, subscription: &str, wake: &WakeName, holder: &str) -> blake3::Hash {
+        let about = json!([subscription, wake.id, wake.generation, holder]);
         blake3::keyed_hash(&self.tokens, about.to_string().as_bytes())
     }
 }

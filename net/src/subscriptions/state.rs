@@ -75,7 +75,7 @@ pub(super) struct Subscription {
     pub(super) failure: Option<Box<str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) feed: Option<Feed>,
-    /// Only a webhook has one, and only from protocol 7 on.
+    /// Only a webhook has one, unless an earlier release stored it without.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) authorization: Option<Authorization>,
 }

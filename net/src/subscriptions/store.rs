@@ -176,7 +176,7 @@ impl Store {
         if self.has_tenants {
             record.subscription.tenant = Some(row.creator.tenant_id.clone());
         }
-        // A node of 0.3.0 stores no time with a batch.
+        // A batch of 0.3.0 has no time.
         if let Some(feed) = record.subscription.feed.as_mut().filter(|feed| feed.has_work()) {
             feed.deliveries.since.get_or_insert(row.updated_at.0);
         }

@@ -1,7 +1,5 @@
 //! Tests which nodes hold which groups, and the reasons why a node is not ready.
 
-use std::collections::BTreeMap;
-
 use model::api::GroupRow;
 use model::cluster::{DataNode, MemberId, NameTag, NodeName, replicas};
 use model::config::{ClusterConfig, Host, NodeEntry, Secret};
@@ -121,24 +119,22 @@ fn place(node: &str, port: u16) -> Value {
     json!({"node": node, "host": "127.0.0.1", "port": port})
 }
 
-fn connected(names: &[&str], protocol: u16) -> BTreeMap<NodeName, u16> {
-    names.iter().map(|name| (NodeName::new(*name).unwrap(), protocol)).collect()
+fn connected(names: &[&str]) -> Vec<NodeName> {
+    names.iter().map(|name| NodeName::new(*name).unwrap()).collect()
 }
 
 #[test]
-fn a_dead_node_gets_a_new_address_unless_a_node_would_ignore_it() {
+fn a_dead_node_gets_a_new_address() {
     let (nothing, moved) = (intent(&[]), intent(&[("add", place("c", 9))]));
-    for (intent, text, protocol, expected) in [
-        (&nothing, "c@127.0.0.1:9", 7, Ok(true)),
-        (&nothing, "c@127.0.0.1:9", 6, Err(Code::ClusterUpgrading)),
-        (&nothing, "c@127.0.0.1:3", 6, Ok(true)),
-        (&moved, "c@127.0.0.1:9", 7, Ok(false)),
-        (&moved, "c", 7, Ok(false)),
-        (&moved, "c@127.0.0.1:3", 7, Ok(true)),
+    for (intent, text, is_recorded) in [
+        (&nothing, "c@127.0.0.1:9", true),
+        (&nothing, "c@127.0.0.1:3", true),
+        (&moved, "c@127.0.0.1:9", false),
+        (&moved, "c", false),
+        (&moved, "c@127.0.0.1:3", true),
     ] {
-        let found =
-            operator(cluster(3)).new_member(intent, text, &connected(&["a", "b"], protocol));
-        assert_eq!(found.map(|it| it.1.is_some()).map_err(|it| it.code), expected, "{text}");
+        let found = operator(cluster(3)).new_member(intent, text, &connected(&["a", "b"]));
+        assert_eq!(found.unwrap().1.is_some(), is_recorded, "{text}");
     }
 }
 
@@ -168,7 +164,7 @@ fn new_members_are_checked() {
     ];
     for (intent, text, expected) in cases {
         let found = operator
-            .new_member(intent, text, &connected(&["a", "b", "c", "d"], 7))
+            .new_member(intent, text, &connected(&["a", "b", "c", "d"]))
             .map_err(|refusal| refusal.code);
         let port = found.map(|(_, word)| match word {
             Some(OperatorCommand::Add(node)) => Some(node.port),
@@ -182,10 +178,7 @@ fn new_members_are_checked() {
 #[test]
 fn a_cluster_has_so_many_nodes_and_more_than_one() {
     let refused = |operator: &Operator, intent: &Intent| {
-        operator
-            .new_member(intent, "d@127.0.0.1", &BTreeMap::new())
-            .map_err(|refusal| refusal.code)
-            .err()
+        operator.new_member(intent, "d@127.0.0.1", &[]).map_err(|refusal| refusal.code).err()
     };
     let many = |count: u16| -> Vec<(&str, Value)> {
         (0..count).map(|n| ("add", place(&format!("n{n}"), 9))).collect()

@@ -19,8 +19,8 @@ use crate::operator::{
     absence, judge, says_ready,
 };
 
-/// The output of `status --json` of 0.6.0, for a cluster that loses its archive and two nodes.
-const RELEASED: &str = include_str!("overview/0.6.0.jsonl");
+/// The output of `status --json` of 0.7.0, for a cluster that loses its archive and two nodes.
+const RELEASED: &str = include_str!("overview/0.7.0.jsonl");
 
 /// A node that sends no report.
 fn silent(state: &str) -> NodeRow {
@@ -272,19 +272,12 @@ fn the_keys_of_a_newer_version_pass_through() {
 #[test]
 fn released_reports_get_the_released_verdicts() {
     for line in RELEASED.lines() {
-        // A report of 0.5.0 differs only in that it lacks these two keys.
-        let older = line.replace("\"backup_shared_bytes\":0,", "");
-        let older = older.replace("\"snapshot_failure\":null,", "");
-        assert!(older.len() < line.len());
-
-        for json in [line, &older] {
-            let overview: Overview = serde_json::from_str(json).unwrap();
-            let leaderless = overview.groups_without_leader;
-            let groups = GroupCounts { all: overview.leaders.len(), leaderless, full: 0 };
-            let (verdict, problems) = judge(&overview.nodes, groups);
-            assert_eq!((verdict.name(), &problems), (&*overview.verdict, &overview.problems));
-            assert_eq!(serde_json::to_string(&overview).unwrap(), json);
-        }
+        let overview: Overview = serde_json::from_str(line).unwrap();
+        let leaderless = overview.groups_without_leader;
+        let groups = GroupCounts { all: overview.leaders.len(), leaderless, full: 0 };
+        let (verdict, problems) = judge(&overview.nodes, groups);
+        assert_eq!((verdict.name(), &problems), (&*overview.verdict, &overview.problems));
+        assert_eq!(serde_json::to_string(&overview).unwrap(), line);
     }
 }
 
@@ -298,7 +291,8 @@ fn a_report_keeps_the_released_keys_and_their_order() {
         assert_eq!(written, sorted.to_string());
 
         for (key, value) in json!(node.report).as_object().unwrap() {
-            assert_eq!(sorted.get(key), Some(value), "{key}");
+            let expected = (key != "repacking_awaits_upgrade").then_some(value);
+            assert_eq!(sorted.get(key), expected, "{key}");
         }
     }
 }

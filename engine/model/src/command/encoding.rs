@@ -48,8 +48,8 @@ impl Encoder {
         &self.plain
     }
 
-    /// A command with its events packed, which needs peer protocol 5. `None` if it has no events,
-    /// or too many or too large ones for one pack.
+    /// A command with its events packed. `None` if it has no events, or too many or too large ones
+    /// for one pack.
     pub fn packed(&mut self, command: &Command) -> Option<&[u8]> {
         self.packed.clear();
         self.packed.extend_from_slice(&FORMAT_PACKED.to_le_bytes());

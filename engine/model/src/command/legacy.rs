@@ -3,8 +3,9 @@
 //! [`Import`] is not converted: unlike [`CreateSession`], it keeps the session's optional fields.
 //!
 //! An entry is never rewritten, because its format decides when its group
-//! [numbers lives](super::Decoded::numbers_lives). For the same reason, patches, marks and imports
-//! are still proposed in the oldest form that has their effect.
+//! [numbers lives](super::Decoded::numbers_lives). Patches are proposed in the oldest form that has
+//! their effect, because 0.7.0 rejects a [`PatchRemoving`] without keys. 0.7.0 also forwards an
+//! [`Import`] or an [`ImportWith`] to learn whether a session's import is complete.
 
 use std::borrow::Cow;
 
@@ -18,8 +19,8 @@ use crate::creation::{CreateSession, Start};
 use crate::ending::{LifeMark, MarkLives};
 use crate::expiry::Expiry;
 use crate::fork::ForkOrigin;
-use crate::history::{Import, ImportWith, OptionalFields};
-use crate::ids::{ArchiveId, SessionId};
+use crate::history::{Import, ImportWith};
+use crate::ids::SessionId;
 
 /// The pattern of all forms of creations, patches and marks of lives. It keeps a match on the other
 /// commands exhaustive. `C` must name [`ArchivedCommand`].
@@ -88,15 +89,10 @@ impl Command {
     /// The creator of its new session. A context has none.
     pub fn creator(&self) -> Option<&Principal> {
         let part = match self {
-            Command::Create(create) => return Some(&create.creator),
-            Command::CreateExpiring(expiring) => return Some(&expiring.create.creator),
-            Command::Fork(fork) => return Some(&fork.create.creator),
             Command::CreateSession(creation) => match &creation.start {
                 Start::Empty(create) => return Some(&create.creator),
                 Start::Part(part, _) => part,
             },
-            Command::Import(part) => part,
-            Command::ImportWith(with) => &with.part,
             Command::Restore(restore) => &restore.part()?.part,
             _ => return None,
         };
@@ -231,24 +227,4 @@ impl PatchRemoving {
             None => Command::Patch(patch),
         }
     }
-}
-
-impl ImportWith {
-    /// The command for a part of an import. The session gets its extras with the last part.
-    pub fn into_command(self) -> Command {
-        if self.part.is_last && self.extras != OptionalFields::default() {
-            return Command::ImportWith(Box::new(self));
-        }
-        Command::Import(Box::new(self.part))
-    }
-}
-
-/// The command that marks sessions of one group as archived.
-pub fn mark_archived(archive: ArchiveId, marks: Vec<LifeMark>) -> Command {
-    if marks.iter().any(|mark| mark.life != 0) {
-        return Command::MarkLives(Box::new(MarkLives { archive: archive.0, marks }));
-    }
-    let first = |LifeMark { session, seq, .. }| ArchivedMark { session, seq };
-    let marks = marks.into_iter().map(first).collect();
-    Command::MarkArchived(Box::new(MarkArchived { archive: archive.0, marks }))
 }

@@ -12,7 +12,6 @@ use super::{Append, AppendBatch, Create, MoveTenant, Patch, PatchRemoving, SetHi
 use crate::api::SessionChange::{self, Created, Hidden, Updated};
 use crate::api::SessionRow;
 use crate::archived::{LivesInArchive, MarkPacked};
-use crate::cluster::PROTOCOL_6;
 use crate::context::{Change, NumberedChange};
 use crate::creation::CreateSession;
 use crate::doubling::Split;
@@ -26,9 +25,6 @@ use crate::redaction::{MarkRedacted, Redact};
 use crate::request::{FIXED_BYTES, Properties, RetrySafety};
 use crate::run::{AppendWith, ChangeRun};
 
-/// The peer protocol that each format of commands needs, from format 1 on.
-const PROTOCOLS: [u16; 4] = [PROTOCOL_6; 4];
-
 /// The value of a column, or its default.
 macro_rules! or {
     (, $default:expr) => {
@@ -41,7 +37,7 @@ macro_rules! or {
 
 macro_rules! commands {
     ($c:ident, $id:ident; $($(#[$doc:meta])* $name:ident($payload:ty) {
-        format: $format:literal, $(since: $since:expr,)? $(session: $session:expr,)?
+        format: $format:literal, $(session: $session:expr,)?
         $(marks: $marks:expr, by: $by:tt,)? $(archives: $archives:expr,)?
         $(at: $at:expr,)? $(creates: $creates:expr,)? $(needs_session: $needs:expr,)?
         $(idempotent: $idempotent:expr,)? $(bytes: $bytes:expr,)? $(grows: $grows:expr,)?
@@ -59,21 +55,20 @@ macro_rules! commands {
                 match self { $(Self::$name(_) => $format,)* }
             }
 
-            /// `session`, `needs_session`, `idempotent` and `since`. By default a command needs its
-            /// session unless it creates it, is not safe to retry, and has its format's protocol.
+            /// `session`, `needs_session` and `idempotent`. By default a command needs its session
+            /// unless it creates it, and is not safe to retry.
             #[inline(always)]
             pub fn properties(&self) -> Properties<'_> {
-                let (session, needs_session, is_idempotent, since) = match self {
+                let (session, needs_session, is_idempotent) = match self {
                     $(Self::$name($c) => (
                         or!($(Some(&$session))? $(Some(&$marks[0].$by))?, None),
                         or!($($needs)?, !or!($($creates)?, false)),
                         or!($($idempotent)?, false),
-                        or!($($since)?, PROTOCOLS[$format - 1]),
                     ),)*
                 };
                 let retry_safety =
                     if is_idempotent { RetrySafety::Idempotent } else { RetrySafety::Unsafe };
-                Properties { session, retry_safety, needs_session, since }
+                Properties { session, retry_safety, needs_session }
             }
 
             /// `at`: sets the time from the leader's clock, so that all replicas store the same.
@@ -176,8 +171,7 @@ commands! { c, id;
     /// The form of [`CreateSession`] without fields before format 4.
     Create(Create) {
         format: 1, session: c.session, at: c.at, creates: true, bytes: c.chosen_bytes(),
-        grows: c.text_bytes(), watched: Some(Created), sound: may_be_object(&c.metadata),
-        shown: ("create {id}"),
+        grows: c.text_bytes(), watched: Some(Created), sound: false, shown: ("create {id}"),
     }
     /// Appends an event to a session.
     Append(Append) {
@@ -200,7 +194,7 @@ commands! { c, id;
         bytes: c.chosen_bytes(), sound: c.is_sound(),
         shown: ("append {} events to {id}", c.events.len()),
     }
-    /// Records how far sessions are archived.
+    /// The form of [`MarkLives`] before format 3.
     MarkArchived(Box<MarkArchived>) {
         format: 2, marks: c.marks, by: session, archives: true, needs_session: false, sound: false,
         shown: ("mark {} sessions archived", c.marks.len()),
@@ -263,7 +257,7 @@ commands! { c, id;
     CreateExpiring(Box<CreateExpiring>) {
         format: 3, session: c.create.session, at: c.create.at, creates: true,
         bytes: c.create.chosen_bytes(), grows: c.create.text_bytes(), watched: Some(Created),
-        sound: may_be_object(&c.create.metadata), shown: ("create {id}"),
+        sound: false, shown: ("create {id}"),
     }
     /// Changes when a session expires.
     PatchExpiry(Box<PatchExpiry>) {
@@ -289,8 +283,7 @@ commands! { c, id;
     Fork(Box<Fork>) {
         format: 3, session: c.create.session, at: c.create.at, creates: true,
         bytes: c.create.chosen_bytes() + c.origin.session.as_str().len(),
-        grows: c.create.text_bytes(), watched: Some(Created),
-        sound: may_be_object(&c.create.metadata) && !c.origin.session.as_str().is_empty(),
+        grows: c.create.text_bytes(), watched: Some(Created), sound: false,
         shown: ("fork {id} from {}", c.origin.session),
     }
     /// Continues the deletion of a session that shares events.

@@ -31,7 +31,6 @@ pub struct CallerOrder {
 pub enum CallerAction {
     Suspend,
     Resume,
-    /// Needs protocol 7, since older nodes would ignore it.
     Revoke,
 }
 

@@ -21,7 +21,7 @@ use crate::doubling::RangeSet;
 use crate::ending::{Close, Delete, Deletion};
 use crate::error::{Code, Refusal};
 use crate::fence::Fence;
-use crate::history::{Import, ImportWith, Restore};
+use crate::history::{ImportWith, Restore};
 use crate::ids::{ArchiveId, Micros, Seq, SessionId};
 use crate::life::Life;
 use crate::packed::Block;
@@ -111,7 +111,6 @@ payloads! { it;
     CreateExpiring => Box<SessionRow> = CreateSession::from(it);
     Fork => Box<SessionRow> = CreateSession::from(it);
     ImportWith => Box<SessionRow> = CreateSession::from(it);
-    Import => Box<SessionRow> = Command::Import(Box::new(it));
     Restore => Box<SessionRow> = Command::Restore(Box::new(it));
     Patch => Box<SessionRow> = Command::Patch(it);
     PatchExpiry => Box<SessionRow> = Command::PatchExpiry(Box::new(it));
@@ -149,7 +148,6 @@ calls! {
     append_lines(lines: Lines, with: With) -> LinesReply = with.command(Appends::Lines(lines));
     append_to_stream(append: StreamAppend, closes: bool) -> StreamReply =
         With { closes, ..With::default() }.command(Appends::Stream(append));
-    import(part: ImportWith) -> Box<SessionRow> = part.into_command();
 
     session(id: SessionId) -> Box<SessionRow> = Query::Session(id);
     events(kind: Option<Kind>, page: EventsPage) -> Events = match kind {

@@ -8,8 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::SessionRow;
 use crate::cluster::MemberId;
-use crate::command::Principal;
-pub use crate::command::legacy::mark_archived;
+use crate::command::{Command, Principal};
 use crate::ids::{ArchiveId, Micros, SessionId};
 use crate::life::Life;
 
@@ -88,6 +87,11 @@ pub struct MarkLives {
     pub archive: u64,
     /// The sessions; at least one.
     pub marks: Vec<LifeMark>,
+}
+
+/// The command that marks sessions of one group as archived.
+pub fn mark_archived(archive: ArchiveId, marks: Vec<LifeMark>) -> Command {
+    Command::MarkLives(Box::new(MarkLives { archive: archive.0, marks }))
 }
 
 /// How far one life of an id is archived.

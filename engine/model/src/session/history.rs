@@ -198,12 +198,6 @@ impl Import {
         made.title.as_ref().map_or(0, |title| title.len()) + made.metadata.len()
     }
 
-    /// Whether it has entries of producers, keys or a window.
-    pub fn has_tables(&self) -> bool {
-        let has_names = [&self.producers, &self.keys, &self.batches].iter().any(|t| !t.is_empty());
-        has_names || self.window.is_some()
-    }
-
     /// About how many bytes of memory it uses besides its fixed part.
     pub fn bytes(&self) -> usize {
         let tables = self.producers.iter().chain(&self.keys).chain(&self.batches);

@@ -126,20 +126,13 @@ fn each_older_command_keeps_its_properties_when_it_is_converted() {
         let archived = decode(&bytes).unwrap();
         let applied = (archived.makes_session(), Decoded::Other(archived).numbers_lives());
         let proposed = (command.makes_session(), command.bytes(), command.growth());
-        (
-            command.to_string(),
-            command.is_sound(),
-            proposed,
-            applied,
-            archived.watched_as().is_some(),
-        )
+        (command.to_string(), proposed, applied, archived.watched_as().is_some())
     };
     for (mut new, mut old) in pairs {
         new.set_at(77);
         old.set_at(77);
         assert_eq!(new.format(), 4);
         assert_eq!(command(decode(&old.to_bytes()).unwrap().creation().unwrap()), new);
-        assert_eq!(old.creator(), new.creator());
         assert_eq!((new.properties(), properties(&new)), (old.properties(), properties(&old)));
     }
 }

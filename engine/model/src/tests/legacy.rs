@@ -1,8 +1,8 @@
-//! Patches and marks are written in their oldest form, and read in today's.
+//! Every form of patches and marks is read in today's form.
 
-use crate::command::legacy::mark_archived;
-use crate::command::{Patch, PatchRemoving, TitleChange, decode, owned};
-use crate::ending::{LifeMark, MarkLives};
+use crate::command::legacy::{ArchivedMark, MarkArchived};
+use crate::command::{Command, Patch, PatchRemoving, TitleChange, decode, owned};
+use crate::ending::{LifeMark, MarkLives, mark_archived};
 use crate::expiry::Expiry;
 use crate::ids::{ArchiveId, SessionId};
 
@@ -32,9 +32,15 @@ fn every_form_of_a_patch_reads_as_it_was_sent() {
 #[test]
 fn every_form_of_marks_reads_as_it_was_sent() {
     let mark = |id: &str, life| LifeMark { session: SessionId::new(id).unwrap(), life, seq: 4 };
-    for (life, format) in [(0, 2), (8, 3)] {
-        let marks = vec![mark("a", 0), mark("b", life)];
-        let bytes = mark_archived(ArchiveId(7), marks.clone()).to_bytes();
+    let marks = |life| vec![mark("a", 0), mark("b", life)];
+    let older = marks(0).into_iter().map(|it| ArchivedMark { session: it.session, seq: it.seq });
+    let older =
+        Command::MarkArchived(Box::new(MarkArchived { archive: 7, marks: older.collect() }));
+
+    for (command, marks, format) in
+        [(older, marks(0), 2), (mark_archived(ArchiveId(7), marks(8)), marks(8), 3)]
+    {
+        let bytes = command.to_bytes();
         let entry = decode(&bytes).unwrap();
         assert_eq!((entry.format(), entry.marked()), (format, vec!["a", "b"]));
         assert_eq!(entry.life_marks(), Some(MarkLives { archive: 7, marks }));

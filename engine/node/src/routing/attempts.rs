@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
 use model::api::Reply;
-use model::cluster::{NameTag, PROTOCOL_7};
+use model::cluster::NameTag;
 use model::error::Code;
 use model::ids::GroupId;
 use model::limits::{ANSWER_SECONDS, FATE_PAUSE_MS_MAX, FATE_PAUSE_MS_MIN};
@@ -39,8 +39,8 @@ impl Gateway {
         term: Option<LeaderTerm>,
         request: &Request,
     ) -> Tried {
-        // Nodes of 0.4.0 would propose in any term, and an only replica has no successor.
-        let binds = PROTOCOL_7 <= self.protocol() && 1 < self.hub().cluster.factor;
+        // An only replica has no successor.
+        let binds = self.hub().cluster.factor > 1;
         let term = match term {
             _ if !binds => None,
             Some(term) => Some(term),

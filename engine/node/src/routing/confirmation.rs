@@ -11,7 +11,7 @@ use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 use model::api::{Follow, Reply, TailMessage, TailOpen, Watch};
-use model::cluster::{MemberId, NameTag, PROTOCOL_7};
+use model::cluster::{MemberId, NameTag};
 use model::context::Kind;
 use model::error::{Code, Refusal};
 use model::ids::SessionId;
@@ -168,12 +168,11 @@ impl Gateway {
         }
     }
 
-    /// The process that a message to a node reaches now; `None` if it may not read confirmed steps.
-    pub(crate) fn process(&self, node: NameTag) -> Option<Process> {
+    /// The process that a message to a node reaches now.
+    pub(crate) fn process(&self, node: NameTag) -> Process {
         if node == self.member().tag() {
-            return Some(Process::Own);
+            return Process::Own;
         }
-        let connections_opened = self.clients().connections_opened();
-        (PROTOCOL_7 <= self.protocol()).then_some(Process::Other { node, connections_opened })
+        Process::Other { node, connections_opened: self.clients().connections_opened() }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use model::api::{DelegatedRead, Follow, ReadResult, TailMessage};
-use model::cluster::{MemberId, PROTOCOL_7};
+use model::cluster::MemberId;
 use model::error::{Code, Refusal};
 use model::ids::SessionId;
 use model::limits::{RECORD_BYTES_MAX, SERVED_READ_MS, SERVED_READS_MAX};
@@ -41,7 +41,7 @@ impl fmt::Debug for ReadServer {
 impl Gateway {
     /// Whether this node delegates the reads of a session.
     pub fn delegates(&self, session: &SessionId) -> bool {
-        !self.has_replica(session.as_str()) && PROTOCOL_7 <= self.protocol()
+        !self.has_replica(session.as_str())
     }
 
     /// Has a replica carry out a read; `None` if it declines.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures_lite::future::or;
 use model::api::{Follow, ReadResult, Reply, TailMessage, Watch};
 use model::call::IntoCall;
-use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
+use model::cluster::{MemberId, NameTag};
 use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
 use model::ids::{self, GroupId, Placement, Seq, ShardId};
@@ -20,7 +20,7 @@ use runtime::rt;
 use shard::cluster::tag;
 use shard::effect::{TailId, Ticket, ToShard};
 use shard::peer::PeerMessage;
-use shard::route::{Route, Step, StepOutcome, TIMEOUT_WITHOUT_QUORUM};
+use shard::route::{Route, Step, StepOutcome};
 
 use crate::routing::append_outcome::has_outcome;
 use crate::routing::confirmation::{Confirmation, Process};
@@ -38,8 +38,6 @@ const FORWARD: Duration = Duration::from_secs(FORWARD_SECONDS);
 /// Timeout for another node's answer when there is no such alternative: as long as the client
 /// waits.
 const ANSWER: Duration = Duration::from_secs(ANSWER_SECONDS);
-/// Pause before a retry while it is unknown which version the other nodes run.
-const NEWS_PAUSE: Duration = Duration::from_millis(20);
 
 /// A core's access to every shard of the node, and to other nodes. Cheap to clone; never leaves its
 /// core.
@@ -155,7 +153,7 @@ impl Gateway {
         let mut is_first_step = true;
         loop {
             let node = self.node_of(group, step);
-            let process = confirmation.and(node).and_then(|node| self.process(node));
+            let process = confirmation.and(node).map(|node| self.process(node));
             let is_confirmed = confirmation.is_some_and(|it| it.covers(process));
             let attempt = || Request { is_retry, is_confirmed, ..request.clone() };
             let tried = match step {
@@ -183,13 +181,6 @@ impl Gateway {
                     if refusal.code == Code::RaftTimeout && safety == RetrySafety::Idempotent =>
                 {
                     StepOutcome::Unknown
-                }
-                Ok(Reply::Refused(refusal))
-                    if refusal.code == Code::ClusterUpgrading
-                        && self.awaits_news(began, request.properties().since) =>
-                {
-                    rt::sleep(NEWS_PAUSE).await;
-                    StepOutcome::Waited
                 }
                 Ok(Reply::NotLeader { leader }) => {
                     if let Step::There(node) = step {
@@ -229,12 +220,6 @@ impl Gateway {
         }
     }
 
-    /// Whether a node may only seem to run an older version because it has not connected yet.
-    /// Connections take a moment after a start.
-    fn awaits_news(&self, began: Instant, protocol: u16) -> bool {
-        time_since(began) < TIMEOUT_WITHOUT_QUORUM && !self.0.heard.any_lacks(protocol)
-    }
-
     /// Sends a request to this node's own shards.
     pub async fn call_here(&self, request: Request) -> Reply {
         match request.what {
@@ -261,26 +246,9 @@ impl Gateway {
         self.call_member(member, request).await
     }
 
-    /// Whether another node speaks a peer protocol. Every connected node speaks the oldest of
-    /// [`PEER_PROTOCOLS`].
-    pub fn speaks(&self, member: MemberId, protocol: u16) -> bool {
-        protocol <= PEER_PROTOCOLS.0
-            || self.0.heard.protocol(member).is_some_and(|known| protocol <= known)
-    }
-
-    /// Whether a node that does not speak a peer protocol is connected.
-    pub fn hears_older_node(&self, protocol: u16) -> bool {
-        self.0.heard.any_lacks(protocol)
-    }
-
-    /// Whether all of these nodes are connected and speak a peer protocol.
-    pub fn all_speak(&self, nodes: &[NodeName], protocol: u16) -> bool {
-        let own = MemberId(self.0.cluster.own.0).tag();
-        let speaks = |member| self.speaks(member, protocol);
-        nodes
-            .iter()
-            .map(NodeName::tag)
-            .all(|node| node == own || self.0.clients.member(node).is_some_and(speaks))
+    /// Whether a node is this one, or takes its requests.
+    pub fn is_connected(&self, node: NameTag) -> bool {
+        node == tag(self.0.cluster.own) || self.0.clients.member(node).is_some()
     }
 
     /// Sends one request to another node, and waits for the reply.
@@ -290,10 +258,6 @@ impl Gateway {
         request: impl Into<Request>,
     ) -> Result<Reply, StepOutcome> {
         let request = request.into();
-        let since = request.properties().since;
-        if self.protocol() < since && !self.speaks(member, since) {
-            return Ok(Refusal::from(Code::ClusterUpgrading).into());
-        }
         let timeout = timeout_for(&request);
         let clients = &self.0.clients;
         let mut call = Away { clients, number: clients.begin_call(member), cancels: None };
@@ -359,7 +323,7 @@ impl Gateway {
         };
         loop {
             let node = self.node_of(group, step);
-            let process = node.and_then(|node| self.process(node));
+            let process = node.map(|node| self.process(node));
             let note = |process| confirmation.into_iter().for_each(|it| it.note(process));
             let tail = match step {
                 Step::Here | Step::There(_) | Step::Anyone(_) => {
@@ -430,11 +394,6 @@ impl Gateway {
 
     fn group_of(&self, what: &Follow) -> GroupId {
         self.0.group_of(what.hash_slot(self.0.placement))
-    }
-
-    /// See [`NodeStatus::protocol`](crate::NodeStatus::protocol).
-    pub fn protocol(&self) -> u16 {
-        self.0.stopper.status().protocol()
     }
 
     /// This node as a member of groups.
@@ -571,10 +530,9 @@ impl Gateway {
         }
     }
 
-    /// Reports to all shards of the node which protocol another node speaks, or that no connection
-    /// from it is up.
-    pub fn link(&self, member: MemberId, protocol: Option<u16>) {
-        self.0.heard.set(member, protocol);
+    /// Reports to all shards of the node whether a connection from another node is up.
+    pub fn link(&self, member: MemberId, is_connected: bool) {
+        self.0.heard.set(member, is_connected);
         self.0.post_to_other_cores(|| Mail::Link { member });
         self.0.link(member);
     }
@@ -682,7 +640,7 @@ pub struct Tail {
     /// The next events must begin after this seq.
     pub(crate) cursor: Seq,
     /// Bytes that were written and not yet credited. `None` if the serving side needs all credit at
-    /// once: a watch does, and so may another node, which can run an earlier release.
+    /// once: a watch does, and so may another node.
     uncredited: Option<u64>,
     pub(crate) queue: Rc<TailQueue>,
     /// Its place in its caller's share of tails, which is freed with it.

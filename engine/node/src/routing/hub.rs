@@ -261,8 +261,8 @@ impl Hub {
     /// Tells the shards of this core whether a node is connected. Such reports may come late and in
     /// any order, so this sends the current state, not the state at the time of the report.
     pub(crate) fn link(&self, member: MemberId) {
-        let protocol = self.heard.protocol(member);
-        self.inboxes.iter().flatten().for_each(|inbox| inbox.link(member, protocol));
+        let is_connected = self.heard.contains(member);
+        self.inboxes.iter().flatten().for_each(|inbox| inbox.link(member, is_connected));
     }
 
     /// How often the groups were doubled, as far as this core knows. Each shard finds a session's

@@ -117,13 +117,12 @@ impl Peers for PeerQueues {
     }
 }
 
-/// The nodes from which a connection is open, on any core, with the peer protocol that each speaks.
+/// The nodes from which a connection is open, on any core.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Heard(Arc<Mutex<BTreeMap<MemberId, HeardNode>>>);
 
 #[derive(Debug)]
 struct HeardNode {
-    protocol: u16,
     /// When its time was last passed to the shards.
     clock_at: Option<Instant>,
 }
@@ -133,19 +132,18 @@ struct HeardNode {
 const CLOCK_GAP: Duration = Duration::from_millis(100);
 
 impl Heard {
-    /// Notes which protocol a node speaks, or that no connection from it is open.
-    pub(crate) fn set(&self, member: MemberId, protocol: Option<u16>) {
+    /// Notes whether a connection from a node is open.
+    pub(crate) fn set(&self, member: MemberId, is_connected: bool) {
         let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match protocol {
-            Some(protocol) => heard.insert(member, HeardNode { protocol, clock_at: None }),
-            None => heard.remove(&member),
-        };
+        if is_connected {
+            heard.insert(member, HeardNode { clock_at: None });
+        } else {
+            heard.remove(&member);
+        }
     }
 
-    /// The protocol that a node speaks; `None` if no connection from it is open.
-    pub(crate) fn protocol(&self, member: MemberId) -> Option<u16> {
-        let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.get(&member).map(|node| node.protocol)
+    pub(crate) fn contains(&self, member: MemberId) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&member)
     }
 
     /// Whether a node's time is passed to the shards now.
@@ -157,11 +155,5 @@ impl Heard {
             node.clock_at = Some(now);
         }
         is_due
-    }
-
-    /// Whether a connected node does not speak a peer protocol.
-    pub(crate) fn any_lacks(&self, protocol: u16) -> bool {
-        let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.values().any(|node| node.protocol < protocol)
     }
 }

@@ -14,7 +14,7 @@ use crate::routing::gateway::Gateway;
 use crate::routing::gather::GROUPS_TIMEOUT;
 
 impl Gateway {
-    /// Each node's status report, a JSON object. Nodes of an older version are missing.
+    /// Each node's status report, a JSON object.
     pub async fn reports(&self) -> Vec<(NameTag, Bytes)> {
         let mut reports = vec![(tag(self.hub().cluster.own), self.own_report())];
         for member in self.hub().clients.members() {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -182,8 +182,6 @@ pub struct NodeStatus {
     wanted: Mutex<Wanted>,
     /// The last operators' command that was accepted by this node.
     said: AtomicU64,
-    /// The protocol of the operators' commands, for readers that take no lock.
-    protocol: AtomicU16,
     leaving: AtomicBool,
     /// Grows whenever the shards need new targets.
     revision: AtomicU64,
@@ -249,7 +247,6 @@ impl NodeStatus {
     /// when it last ran.
     pub(crate) fn new(placement: Placement, cluster: &Cluster, intent: Intent) -> NodeStatus {
         let own = tag(cluster.own);
-        let protocol = AtomicU16::new(intent.protocol().max(PEER_PROTOCOLS.0));
         let wanted = Wanted { intent, complete: false, write: cluster.write.clone() };
         let members = cluster.founders.iter().map(|founder| tag(*founder)).chain([own]);
         let status = NodeStatus {
@@ -264,7 +261,6 @@ impl NodeStatus {
             clock: Mutex::default(),
             wanted: Mutex::new(wanted),
             said: AtomicU64::new(0),
-            protocol,
             leaving: AtomicBool::new(false),
             revision: AtomicU64::new(0),
             affiliations: Mutex::new(Affiliations::new(members)),
@@ -519,17 +515,15 @@ impl NodeStatus {
         let is_news = known.intent != *intent || known.write != write;
         if is_news || (complete && !known.complete) {
             *known = Wanted { intent: intent.clone(), complete: known.complete || complete, write };
-            self.protocol.fetch_max(intent.protocol(), Ordering::Release);
             // Increased before the new targets can be read: by this number one can tell which
             // shards do not know them yet.
             self.revision.fetch_add(1, Ordering::Release);
         }
     }
 
-    /// The peer protocol that all nodes of the cluster speak and will speak: the oldest one, until
-    /// the cluster has recorded a later one. New forms on disk and in responses wait for it.
+    /// The peer protocol that all nodes of the cluster speak.
     pub fn protocol(&self) -> u16 {
-        if self.alone { PEER_PROTOCOLS.1 } else { self.protocol.load(Ordering::Acquire) }
+        PEER_PROTOCOLS.0
     }
 
     /// Whether the known commands were complete once, and no node has reported newer ones.
@@ -632,7 +626,6 @@ impl NodeStatus {
                 .map(|(group, node)| (*group, node.tag()))
                 .collect(),
             doublings: intent.doublings(),
-            protocol: self.protocol(),
         }
     }
 }

@@ -384,12 +384,9 @@ fn no_client_sees_a_hole_that_another_node_left() {
     });
 }
 
-/// Makes the other node the only replica, and records a protocol.
-fn become_router(gateway: &Gateway, protocol: u16) {
-    let mut intent = Intent::default();
-    let event = format!(r#"{{"type":"upgraded","payload":{{"protocol":{protocol}}}}}"#);
-    intent.take(Seq(1), event.as_bytes());
-    gateway.stopper().status().set_intent(&intent, vec![OTHER.tag().into()], true);
+/// Makes the other node the only replica.
+fn become_router(gateway: &Gateway) {
+    gateway.stopper().status().set_intent(&Intent::default(), vec![OTHER.tag().into()], true);
     gateway.hub().send_targets();
 }
 
@@ -415,11 +412,7 @@ fn a_round_at_another_node_holds_until_that_node_may_have_restarted() {
         let row = &Reply::Session(Box::new(row));
         let busy = &Refusal::from(Code::EventStoreBackpressure).into();
         let connection = &gateway.clients().open(OTHER);
-        become_router(&gateway, 6);
-        for _ in 0..2 {
-            assert!(!is_confirmed(connection, row).await, "an older node lacks the form");
-        }
-        become_router(&gateway, 7);
+        become_router(&gateway);
         assert!(!is_confirmed(connection, busy).await);
         assert!(!is_confirmed(connection, row).await, "a refusal may precede its round");
         assert!(is_confirmed(connection, row).await);
@@ -440,7 +433,7 @@ fn declined(tail: u64) -> ClientMessage {
 #[test]
 fn the_tail_of_a_delegated_read_continues_at_its_cursor() {
     beside(|gateway| async move {
-        become_router(&gateway, 7);
+        become_router(&gateway);
         let connection = gateway.clients().open(OTHER);
         let read = async |tail_cursor| {
             let replica = async {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use model::api::{Appended, GroupRow, List, Reply};
-use model::cluster::{MemberId, PROTOCOL_6};
+use model::cluster::MemberId;
 use model::command::{Append, AppendBatch, BatchEvent, Command, Dedupe, Producer};
 use model::context::{Action, Change, ContextReply, Kind};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::limits::{ANSWER_SECONDS, FORWARD_SECONDS};
-use model::request::{LeaderTerm, Query, Request, What};
+use model::request::{AttemptState, LeaderTerm, Query, Request, What};
 use runtime::rt;
 use shard::NodeId;
 use shard::cluster::Cluster;
@@ -174,22 +174,6 @@ fn a_refusal_by_the_heir_says_nothing_of_what_the_silent_node_did() {
 }
 
 #[test]
-fn before_protocol_7_a_creation_is_not_resent_to_the_next_leader() {
-    between(|gateway, silent, other| async move {
-        let call = gateway.call(create("s"));
-        let serve = async {
-            silent.asked().await;
-            other.claim(&gateway, other.member).await;
-            let waited = rt::timeout(Duration::from_millis(600), other.connection.waiting()).await;
-            assert!(waited.is_none(), "the silent node could still propose it");
-            gateway.clients().lost(silent.member);
-        };
-        let (reply, ()) = futures_lite::future::zip(call, serve).await;
-        assert_eq!(reply, Refusal::from(Code::RaftTimeout).into());
-    });
-}
-
-#[test]
 fn what_a_deposed_leader_cannot_tell_is_asked_of_the_next_one() {
     between(|gateway, deposed, next| async move {
         let serve = async {
@@ -204,27 +188,6 @@ fn what_a_deposed_leader_cannot_tell_is_asked_of_the_next_one() {
 }
 
 #[test]
-fn a_node_that_was_not_heard_yet_is_not_taken_for_an_old_one() {
-    between(|gateway, leader, _| async move {
-        let Command::Append(Append { session, fragment, dedupe, fingerprint, .. }) = recognized()
-        else {
-            panic!("an append")
-        };
-        let events = vec![BatchEvent { fragment, dedupe, fingerprint }];
-        let batch = AppendBatch { session, events, expected_seq: None, fingerprint, at: 0 };
-        let call = gateway.call(Command::AppendBatch(Box::new(batch)));
-        let serve = async {
-            rt::sleep(Duration::from_millis(100)).await;
-            gateway.link(leader.member, Some(PROTOCOL_6));
-            let (ticket, _) = leader.asked().await;
-            leader.say(&gateway, ticket, Reply::AppendedBatch(Vec::new()));
-        };
-        let (reply, ()) = futures_lite::future::zip(call, serve).await;
-        assert_eq!(reply, Reply::AppendedBatch(Vec::new()));
-    });
-}
-
-#[test]
 fn where_nothing_else_can_be_done_a_node_has_as_long_as_the_client_waits() {
     assert_eq!(timeout_for(&create("s")), Duration::from_secs(ANSWER_SECONDS));
     assert_eq!(timeout_for(&recognized().into()), Duration::from_secs(ANSWER_SECONDS));
@@ -234,7 +197,9 @@ fn where_nothing_else_can_be_done_a_node_has_as_long_as_the_client_waits() {
 #[test]
 fn what_became_of_a_batch_and_of_a_message_is_asked_where_the_answer_was_lost() {
     between(|gateway, lost, _| async move {
-        gateway.link(lost.member, Some(PROTOCOL_6));
+        let group = gateway.hub().placement.founding_group("s");
+        let term = LeaderTerm { group, term: 1, committed: 0 };
+        gateway.hub().followed.set(Some(lost.member.tag()), term);
         let What::Do(Command::Append(Append { session, fragment, dedupe, fingerprint, .. })) =
             append("s", 1).what
         else {
@@ -262,6 +227,9 @@ fn what_became_of_a_batch_and_of_a_message_is_asked_where_the_answer_was_lost() 
             let serve = async {
                 lost.asked().await;
                 gateway.clients().lost(lost.member);
+                let (ticket, request) = lost.asked().await;
+                assert!(matches!(request.what, What::See(Query::Attempt(..))), "{request:?}");
+                lost.say(&gateway, ticket, Reply::Attempt(AttemptState::Committed));
                 let (ticket, request) = lost.asked().await;
                 let outcome = matches!(request.what, What::See(Query::AppendOutcome(_)));
                 assert!(outcome, "{request:?}");

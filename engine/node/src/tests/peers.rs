@@ -142,7 +142,7 @@ fn turn(inbox: &Inbox) -> Vec<String> {
             format!("{from}: {}", pulse.shard.0)
         }
         Input::Peer { from, .. } => format!("{from}: bulk"),
-        Input::Link { node, protocol } => format!("{node} {}", protocol.is_some()),
+        Input::Link { node, is_connected } => format!("{node} {is_connected}"),
         _ => "other".to_owned(),
     };
     turn.iter().map(text).collect()
@@ -152,9 +152,9 @@ fn turn(inbox: &Inbox) -> Vec<String> {
 fn a_shard_learns_of_connections_before_messages() {
     let inbox = Inbox::default();
     assert!(inbox.peer(A, pulse(1)) && inbox.peer(B, pulse(2)));
-    inbox.link(B, Some(3));
-    inbox.link(A, Some(3));
-    inbox.link(A, None);
+    inbox.link(B, true);
+    inbox.link(A, true);
+    inbox.link(A, false);
     assert!(inbox.waiting());
     let [a, b] = [A.0, B.0];
     let expected =
@@ -204,10 +204,10 @@ fn the_way_to_another_core_is_bounded_too() {
 fn what_is_heard_is_the_same_on_every_core() {
     let heard = Heard::default();
     let other = heard.clone();
-    heard.set(A, Some(3));
-    assert_eq!((other.protocol(A), other.protocol(B)), (Some(3), None));
-    other.set(A, None);
-    assert_eq!(heard.protocol(A), None);
+    heard.set(A, true);
+    assert!(other.contains(A) && !other.contains(B));
+    other.set(A, false);
+    assert!(!heard.contains(A));
 }
 
 #[test]

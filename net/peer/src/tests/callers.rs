@@ -11,7 +11,7 @@ const DOWN: (MemberId, bool) = (MEMBER, false);
 fn remote(member: MemberId, started_at: u64, core: u32) -> RemoteNode {
     let identity =
         Identity { cluster: 1, groups: 8, name: name("b"), member, made_at: 1, started_at };
-    RemoteNode { identity, core, version: 3 }
+    RemoteNode { identity, core }
 }
 
 type News = Vec<(MemberId, bool)>;

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::api::{Event, EventsPage, List, Reply, TailEnd, TailMessage, TailOpen, Visibility};
-use model::cluster::{PROTOCOL_6, PROTOCOL_7};
 use model::doubling::RangeSet;
 use model::error::{Code, Refusal};
 use model::exchange::{TailId, Ticket};
@@ -56,7 +55,7 @@ impl Both {
 
     fn say(&mut self, messages: &[ClientMessage]) {
         let mut archive = Vec::new();
-        requests::encode(messages, PROTOCOL_6, &mut archive);
+        requests::encode(messages, &mut archive);
         self.ours.0.send_sealed(&mut self.ours.1, BATCH, &archive);
     }
 
@@ -256,13 +255,13 @@ fn a_client_learns_that_the_node_that_serves_it_is_lost() {
 }
 
 #[test]
-fn only_the_last_release_is_accepted_before_an_upgrade_is_recorded() {
+fn a_node_without_protocol_7_is_refused() {
     let node = Node::start();
     for lane in [Lane::Log, Lane::Bulk, Lane::Client, Lane::Founding] {
-        let last_release = LocalNode { versions: (PROTOCOL_6, PROTOCOL_7), ..node.local() };
+        let last_release = LocalNode { versions: (7, 7), ..node.local() };
         assert!(node.connect(last_release, lane).is_ok(), "{lane:?}");
 
-        let older = LocalNode { versions: (5, PROTOCOL_6), ..node.local() };
+        let older = LocalNode { versions: (5, 6), ..node.local() };
         let refused = node.connect(older, lane).err();
         assert_eq!(refused, Some(Failure::Refused(handshake::Refusal::Version)), "{lane:?}");
     }
@@ -280,9 +279,9 @@ fn nodes_that_ask_for_tokens_speak_for_no_clients_of_those_that_do_not() {
 fn a_node_that_breaks_the_protocol_on_the_client_lane_is_disconnected() {
     let node = Node::start();
     let mut archive = Vec::new();
-    requests::encode(&[closed(1)], PROTOCOL_6, &mut archive);
+    requests::encode(&[closed(1)], &mut archive);
     let mut absurd = Vec::new();
-    requests::encode(&[credited(1, 0)], PROTOCOL_6, &mut absurd);
+    requests::encode(&[credited(1, 0)], &mut absurd);
     for (label, content) in [
         (Label { lane: Lane::Log, ..BATCH }, &archive[..]),
         (BATCH, b"no archive"),

@@ -6,7 +6,7 @@ use model::api::{
     TailOpen, UnarchivedPage, UnarchivedRow, Visibility, Watch,
 };
 use model::archived::{PackedMark, PackedProgress, Point, mark_packed};
-use model::cluster::{MemberId, PROTOCOL_6, PROTOCOL_7};
+use model::cluster::MemberId;
 use model::command::legacy::Fork;
 use model::command::{
     Append, Command, Create, Dedupe, Patch, Principal, Producer, SetHidden, TitleChange,
@@ -25,7 +25,7 @@ use model::limits::{
     PAGE_BYTES_MAX, PAGE_LIMIT_MAX, PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
 };
 use model::redaction::{Ranges, Receipt, Redact};
-use model::request::{Attempt, AttemptState, LeaderTerm, Query, Request, What};
+use model::request::{Attempt, AttemptState, LeaderTerm, Query, Request};
 use model::stream::{StreamOutcome, StreamReply};
 use node::ClientMessage;
 use proptest::collection::vec;
@@ -97,17 +97,20 @@ fn append(dedupe: Dedupe) -> Append {
     }
 }
 
+fn create() -> Create {
+    Create {
+        session: session("ses_1"),
+        title: Some("".into()),
+        metadata: "{\"a\":1}".into(),
+        creator: Principal::service(),
+        at: 5,
+    }
+}
+
 fn requests() -> Vec<Request> {
     let producer = Producer { id: "writer".into(), seq: 1 };
     vec![
-        Command::Create(Create {
-            session: session("ses_1"),
-            title: Some("".into()),
-            metadata: "{\"a\":1}".into(),
-            creator: Principal::service(),
-            at: 5,
-        })
-        .into(),
+        create().into(),
         Command::Append(append(Dedupe::Producer(producer))).into(),
         Command::Append(append(Dedupe::Key("key".into()))).into(),
         Command::Append(append(Dedupe::Nothing)).into(),
@@ -208,7 +211,7 @@ fn blocks_at(place: Place, limit: u32) -> ClientMessage {
     asked(2, Query::Blocks(BlocksPage { session: session("ses_1"), place, limit }).into())
 }
 
-/// Requests for stored blocks and their replies, which were added with protocol 5.
+/// Requests for stored blocks and their replies.
 fn block_samples() -> Vec<ClientMessage> {
     let reply = |blocks| replied(2, Reply::Blocks { blocks, last_seq: Seq(9) });
     vec![
@@ -220,7 +223,7 @@ fn block_samples() -> Vec<ClientMessage> {
     ]
 }
 
-/// The requests for redactions, and the replies with ranges, which were added with protocol 5.
+/// The requests for redactions, and the replies with ranges.
 fn redaction_samples() -> Vec<ClientMessage> {
     let (id, ranges) = (session("ses_1"), Ranges::of(Seq(2), Seq(3)));
     let redacted = SessionRow { redacted: ranges.clone(), ..row("ses_1") };
@@ -245,7 +248,7 @@ fn redaction_samples() -> Vec<ClientMessage> {
     ]
 }
 
-/// The requests of an archiver and the reply with a record, which were added with protocol 5.
+/// The requests of an archiver and the reply with a record.
 fn archive_samples() -> Vec<ClientMessage> {
     let (archive, point) = (ArchiveId(7), Point { seq: Seq(2), digest: 9 });
     let mark = PackedMark { session: session("ses_1"), life: 3, point, is_stored: true };
@@ -270,7 +273,7 @@ fn archive_samples() -> Vec<ClientMessage> {
     ]
 }
 
-/// Messages that were added with protocol 3.
+/// Messages of watches, and gaps.
 fn later_samples() -> Vec<ClientMessage> {
     let said = |message| delivered(6, message);
     let change = |change: fn(SessionRow) -> SessionChange| {
@@ -314,7 +317,7 @@ pub(super) fn decoded(archive: &[u8]) -> Result<Vec<ClientMessage>, &'static str
 
 pub(super) fn encoded(messages: &[ClientMessage]) -> Vec<u8> {
     let mut out = Vec::new();
-    encode(messages, PROTOCOL_6, &mut out);
+    encode(messages, &mut out);
     out
 }
 
@@ -333,7 +336,7 @@ fn messages_come_back_as_they_were() {
 fn an_archive_is_read_wherever_it_lies() {
     for place in 0..16 {
         let mut out = vec![0xee; place];
-        encode(&samples(), PROTOCOL_6, &mut out);
+        encode(&samples(), &mut out);
         assert_eq!(out[..place], vec![0xee; place]);
         assert_eq!(decoded(&out[place..]), Ok(samples()), "at {place}");
     }
@@ -379,6 +382,7 @@ fn what_makes_no_sense_is_refused() {
     let request = |request: Request| bad(asked(1, request));
     let producer = |id: &str, seq| Dedupe::Producer(Producer { id: id.into(), seq });
     request(fork("[]"));
+    request(Command::Create(create()).into());
     request(Command::Append(append(producer("", 1))).into());
     request(Command::Append(append(producer("writer", 0))).into());
     request(Command::Append(Append { fragment: "".into(), ..append(Dedupe::Nothing) }).into());
@@ -512,7 +516,7 @@ fn the_largest_messages_fit_a_frame() {
 #[test]
 fn the_layout_does_not_change() {
     let digest = blake3::hash(&encoded(&samples())).to_hex();
-    expect!["50afd76634e89c57d19c6f308be9ebfb96b6f7177334ada30888fff1dae5ec89"].assert_eq(&digest);
+    expect!["b2ddd89ed2ceb890c448ee6c654cfcd724188dc9c6ae2752f5f3ef4c3c8b3b50"].assert_eq(&digest);
     let hex = |message: ClientMessage| {
         encoded(&[message]).iter().map(|byte| format!("{byte:02x}")).collect::<String>()
     };
@@ -558,15 +562,42 @@ fn marks_and_records_keep_their_layout() {
 }
 
 #[test]
-fn protocol_7_sends_the_groups_of_a_list_as_bitmaps() {
+fn the_groups_of_a_list_are_sent_as_bitmaps() {
     let groups = (0..4_096).map(|group| GroupId(group).into()).collect();
     let mut messages = redaction_samples();
     messages.push(replied(1, Reply::Sessions { rows: vec![row("a")], more: true, groups }));
-    let mut archive = Vec::new();
-    encode(&messages, PROTOCOL_7, &mut archive);
+    let archive = encoded(&messages);
     assert!(archive.len() < 4_096, "{} bytes", archive.len());
     assert_eq!(decoded(&archive), Ok(messages));
     expect!["c93fd4ac30a71040"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+}
+
+#[test]
+fn lists_in_the_forms_of_protocol_6_are_read() {
+    /// `Rows` and `RedactedRows`, as 0.7.0 sends them until it has recorded protocol 7.
+    const ARCHIVE: &str = "\
+        6161207469746c657b7d736572766963657365727669636573657276696365e1ffffff0100000001d9ffffff07\
+        000000d8ffffff02000000d2ffffff07000000d1ffffff07000000d0ffffff0700000007000000000000000100\
+        000000000000020000000000000003000000000000000000000000000000000000000000000000000000000000\
+        000000000000000000000000000000000000000000000003000000006261207469746c657b7d73657276696365\
+        7365727669636573657276696365e1ffffff0100000001d9ffffff07000000d8ffffff02000000d2ffffff0700\
+        0000d1ffffff07000000d0ffffff07000000070000000000000001000000000000000200000000000000030000\
+        000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000\
+        000000000000030000000002000000000000000300000000000000f0ffffff01000000f8ffffff040100000000\
+        0000000ab3feffff010000000124ffffff02000000000000000000000000000000000000000000000000000000\
+        000000000000000000000000000000000000000000000000000000000000000000000000000000000004010000\
+        000000000015fafeffff01000000016bffffff0200000085ffffff010000000000000000000000000000000000\
+        0000000000000000000000000000000000000000000000000000000000000000000000000000000000000048ff\
+        ffff02000000";
+    let byte = |at: usize| u8::from_str_radix(&ARCHIVE[at..at + 2], 16).unwrap();
+    let archive: Vec<u8> = (0..ARCHIVE.len()).step_by(2).map(byte).collect();
+
+    let redacted = SessionRow { redacted: Ranges::of(Seq(2), Seq(3)), ..row("b") };
+    let list = |row| {
+        let groups = RangeSet::from_iter([GroupId(0).into(), GroupId(3).into()]);
+        replied(1, Reply::Sessions { rows: vec![row], more: true, groups })
+    };
+    assert_eq!(decoded(&archive), Ok(vec![list(row("a")), list(redacted)]));
 }
 
 #[test]
@@ -585,8 +616,7 @@ fn a_delegated_read_keeps_its_layout() {
     };
     assert!(decoded(&encoded(&[result([7, 7])])).is_err());
     let messages = vec![opened(1, Follow::Delegated(Box::new(read))), result([3, 7])];
-    let mut archive = Vec::new();
-    encode(&messages, PROTOCOL_7, &mut archive);
+    let archive = encoded(&messages);
     assert_eq!(decoded(&archive), Ok(messages));
     expect!["f18729c11d1ced37"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
 }
@@ -634,7 +664,7 @@ fn attempts_keep_their_layout() {
 fn redactions_keep_their_layout() {
     let archive = encoded(&redaction_samples());
     assert_eq!(decoded(&archive), Ok(redaction_samples()));
-    expect!["791504363c3f9fc8"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+    expect!["b13b3de0b224cd0c"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
     let unsound = SessionRow { redacted: Ranges::of(Seq(0), Seq(1)), ..row("ses_1") };
     let reply = replied(1, Reply::Session(Box::new(unsound)));
     assert!(decoded(&encoded(&[reply])).is_err());
@@ -802,13 +832,6 @@ fn any_creation() -> impl Strategy<Value = Request> {
 fn any_request() -> impl Strategy<Value = Request> {
     prop_oneof![
         any_creation(),
-        any_creation().prop_map(|request| match &request.what {
-            What::Do(Command::CreateSession(new)) => match &new.start {
-                Start::Empty(create) => Command::Create(create.clone()).into(),
-                Start::Part(..) => request,
-            },
-            What::Do(_) | What::See(_) => request,
-        }),
         any_append(),
         any_patch(),
         (name(), any::<(bool, u64)>())

@@ -11,7 +11,7 @@ fn remote(node: &str, incarnation: u32, started_at: u64, core: u32) -> RemoteNod
     // A later data directory has a later time.
     let made_at = u64::from(incarnation);
     let identity = Identity { cluster: 1, groups: 8, name, member, made_at, started_at };
-    RemoteNode { identity, core, version: 3 }
+    RemoteNode { identity, core }
 }
 
 fn enter(

@@ -1,12 +1,12 @@
 use expect_test::expect;
-use model::cluster::{MemberId, NameTag, NodeName, PROTOCOL_7};
+use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
 use model::config::Secret;
 use proptest::prelude::*;
 
 use crate::frame::{Kind, Label, Lane};
 use crate::handshake::{
-    Acceptor, Dialer, Failure, Identity, LocalNode, PeerSession, Refusal, RemoteNode, VERSIONS,
-    judge, judge_name,
+    Acceptor, Dialer, Failure, Identity, LocalNode, PeerSession, Refusal, RemoteNode, judge,
+    judge_name,
 };
 use crate::keys::{Key, Nonce};
 
@@ -24,7 +24,7 @@ fn identity(text: &str) -> Identity {
 
 pub(super) fn local(text: &str) -> LocalNode {
     let key = Key::new(&Secret::new(*b"the cluster's secret"));
-    LocalNode { key, own: identity(text), versions: VERSIONS }
+    LocalNode { key, own: identity(text), versions: PEER_PROTOCOLS }
 }
 
 /// The result of a handshake on both sides.
@@ -68,10 +68,7 @@ fn straight(_: usize, message: Vec<u8>) -> Vec<u8> {
 #[test]
 fn both_learn_who_the_other_is() {
     let ends = meet(local("a"), local("b"), Ok(()), straight);
-    assert_eq!(
-        ends.remote,
-        Some(RemoteNode { identity: identity("a"), core: 3, version: PROTOCOL_7 })
-    );
+    assert_eq!(ends.remote, Some(RemoteNode { identity: identity("a"), core: 3 }));
     let (mut dialing, mut accepting) = (ends.dialing.unwrap(), ends.accepting.unwrap());
     assert_eq!((dialing.other, accepting.other), (identity("b"), identity("a")));
     // Only the other side can verify what one side seals.

@@ -6,7 +6,7 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use model::cluster::MemberId;
+use model::cluster::{MemberId, PEER_PROTOCOLS};
 use model::config::{ClusterConfig, Secret, TlsFiles};
 use model::ids::{GroupId, Placement, ShardId};
 use model::intent::Intent;
@@ -28,9 +28,7 @@ use crate::bootstrap::rules::BootstrapState;
 use crate::channel::Broken;
 use crate::credentials::Names;
 use crate::frame::{Decoder, Kind, Label, Lane, put};
-use crate::handshake::{
-    Acceptor, Dialer, Failure, Identity, LocalNode, PeerSession, Refusal, VERSIONS,
-};
+use crate::handshake::{Acceptor, Dialer, Failure, Identity, LocalNode, PeerSession, Refusal};
 use crate::keys::Key;
 use crate::stream::Blocking;
 use crate::{Credentials, Links, PeerConfig, wire};
@@ -144,7 +142,7 @@ impl Node {
             started_at: 2,
         };
         let key = Key::new(config.secret.as_ref().unwrap());
-        LocalNode { key, own, versions: VERSIONS }
+        LocalNode { key, own, versions: PEER_PROTOCOLS }
     }
 
     /// A connection to the node on which nothing was sent yet.
@@ -398,7 +396,8 @@ fn who_does_not_belong_here_is_refused() {
     assert_eq!(refused(Identity { name: twin, ..own.clone() }), refusal(Refusal::OwnName));
     let member = MemberId(own.member.0 ^ 1 << 40);
     assert_eq!(refused(Identity { member, ..own.clone() }), refusal(Refusal::Member));
-    let versions = LocalNode { versions: (VERSIONS.1 + 1, VERSIONS.1 + 2), ..local.clone() };
+    let versions =
+        LocalNode { versions: (PEER_PROTOCOLS.1 + 1, PEER_PROTOCOLS.1 + 2), ..local.clone() };
     assert_eq!(node.connect(versions, Lane::Log).map(drop), refusal(Refusal::Version));
     // A node that does not know the secret receives no answer at all.
     let key = Key::new(&Secret::new(*b"another secret.."));

@@ -1,4 +1,4 @@
-//! Blocks of events between nodes, from peer protocol 5 on.
+//! Blocks of events between nodes.
 
 use bytes::Bytes;
 use model::api::Event;

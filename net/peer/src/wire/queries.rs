@@ -34,9 +34,7 @@ pub(crate) enum WireQuery<'a> {
     Record(ArchiveId, #[rkyv(with = Inline)] &'a SessionId),
     Redactions(#[rkyv(with = Inline)] &'a SessionId),
     Reconcile(#[rkyv(with = InlineAsBox)] &'a Reconcile),
-    /// Protocol 7.
     Term(#[rkyv(with = Inline)] &'a SessionId),
-    /// Protocol 7.
     Attempt(#[rkyv(with = Inline)] &'a SessionId, #[rkyv(with = InlineAsBox)] &'a Attempt),
 }
 

@@ -9,7 +9,7 @@ use model::api::{
     Appended, ArchivedAppended, ArchivedGroupRow, Event, Gap, GroupRow, ReadResult, Reply,
     SessionRow, TailEnd, TailMessage,
 };
-use model::cluster::{MemberId, PROTOCOL_7};
+use model::cluster::MemberId;
 use model::command::owned;
 use model::context::{ContextReply, Notice};
 use model::doubling::{HashRange, RangeSet};
@@ -54,6 +54,8 @@ pub(crate) enum WireReply<'a> {
     AppendedBatch(#[rkyv(with = InlineAsBox)] &'a [Appended]),
     Context(#[rkyv(with = InlineAsBox)] &'a ContextReply),
     Row(Box<WireRow<'a>>),
+    /// A node of 0.7.0 sends it instead of `Listed` until its cluster has recorded protocol 7.
+    #[expect(dead_code, reason = "it is only received")]
     Rows {
         rows: Box<[WireRow<'a>]>,
         more: bool,
@@ -64,20 +66,18 @@ pub(crate) enum WireReply<'a> {
     Run(#[rkyv(with = InlineAsBox)] &'a RunReply),
     Lines(LinesReply),
     Stream(StreamReply),
-    /// Protocol 5.
     StreamOfLife(StreamReply, Micros),
-    /// Protocol 5.
     Blocks {
         blocks: Vec<WireBlock<'a>>,
         last_seq: Seq,
     },
-    /// Protocol 5: the reply to a query for a session's record.
+    /// The reply to a query for a session's record.
     Record(Box<WireRecordPage<'a>>),
-    /// Protocol 5.
     Redactions(#[rkyv(with = InlineAsBox)] &'a Receipt),
-    /// Protocol 5: a row with redacted events.
+    /// A row with redacted events.
     RedactedRow(Box<WireRow<'a>>, #[rkyv(with = InlineAsBox)] &'a Ranges),
-    /// Protocol 5: rows of which some have redacted events, with the ranges of each row.
+    /// The same as `Rows` if some have redacted events, with the ranges of each row.
+    #[expect(dead_code, reason = "it is only received")]
     RedactedRows {
         rows: Box<[WireRow<'a>]>,
         more: bool,
@@ -85,7 +85,7 @@ pub(crate) enum WireReply<'a> {
         #[rkyv(with = Map<InlineAsBox>)]
         redacted: Vec<&'a Ranges>,
     },
-    /// Protocol 7: the same with the bitmaps of a [`RangeSet`].
+    /// Rows with the redacted ranges of each, and the bitmaps of a [`RangeSet`].
     Listed {
         rows: Box<[WireRow<'a>]>,
         more: bool,
@@ -94,9 +94,7 @@ pub(crate) enum WireReply<'a> {
         #[rkyv(with = Map<InlineAsBox>)]
         redacted: Vec<&'a Ranges>,
     },
-    /// Protocol 7.
     Term(LeaderTerm),
-    /// Protocol 7.
     Attempt(AttemptState),
 }
 
@@ -117,7 +115,6 @@ pub(crate) enum WireTail<'a> {
     Gap(#[rkyv(with = InlineAsBox)] &'a Gap),
     Notice(#[rkyv(with = InlineAsBox)] &'a Notice),
     ChangedRow(Box<WireChange<'a>>),
-    /// Protocol 7.
     Result(Box<WireResult<'a>>),
 }
 
@@ -160,38 +157,23 @@ pub(crate) struct WireRefusal<'a> {
 }
 
 impl<'a> WireReply<'a> {
-    pub(crate) fn new(reply: &'a Reply, protocol: u16) -> WireReply<'a> {
-        let has_ranges = |row: &SessionRow| !row.redacted.is_empty();
+    pub(crate) fn new(reply: &'a Reply) -> WireReply<'a> {
         match reply {
-            Reply::Session(row) if has_ranges(row) => {
+            Reply::Session(row) if !row.redacted.is_empty() => {
                 WireReply::RedactedRow(boxed_row(row), &row.redacted)
             }
-            Reply::Sessions { rows, more, groups } if PROTOCOL_7 <= protocol => {
+            Reply::Sessions { rows, more, groups } => {
                 let redacted = rows.iter().map(|row| &row.redacted).collect();
                 WireReply::Listed {
-                    rows: wire_rows(rows),
+                    rows: rows.iter().map(WireRow::from).collect(),
                     more: *more,
                     bitmaps: groups.bitmaps(),
-                    redacted,
-                }
-            }
-            Reply::Sessions { rows, more, groups } if rows.iter().any(has_ranges) => {
-                let redacted = rows.iter().map(|row| &row.redacted).collect();
-                WireReply::RedactedRows {
-                    rows: wire_rows(rows),
-                    more: *more,
-                    groups: groups.iter().collect(),
                     redacted,
                 }
             }
             Reply::Redactions(receipt) => WireReply::Redactions(receipt),
             Reply::Session(row) => WireReply::Row(boxed_row(row)),
             Reply::Appended(appended) => WireReply::Appended(*appended),
-            Reply::Sessions { rows, more, groups } => WireReply::Rows {
-                rows: wire_rows(rows),
-                more: *more,
-                groups: groups.iter().collect(),
-            },
             Reply::Events { events, last_seq } => {
                 WireReply::Events { events: events[..].into(), last_seq: *last_seq }
             }
@@ -222,10 +204,6 @@ impl<'a> WireReply<'a> {
 
 fn boxed_row(row: &SessionRow) -> Box<WireRow<'_>> {
     Box::new(row.into())
-}
-
-fn wire_rows(rows: &[SessionRow]) -> Box<[WireRow<'_>]> {
-    rows.iter().map(WireRow::from).collect()
 }
 
 impl<'a> From<&'a TailMessage> for WireTail<'a> {

@@ -71,13 +71,12 @@ enum WireMessage<'a> {
         tail: u64,
         message: WireTail<'a>,
     },
-    /// Protocol 5.
     RequestOfLife {
         ticket: u64,
         request: Box<WireRequest<'a>>,
         created_at: Micros,
     },
-    /// Protocol 5: an append, with its command as the log has it.
+    /// An append, with its command as the log has it.
     PackedRequest {
         ticket: u64,
         #[rkyv(with = Inline)]
@@ -86,12 +85,11 @@ enum WireMessage<'a> {
         created_at: Option<Micros>,
         command: Box<[u8]>,
     },
-    /// Protocol 6.
     Cancel {
         ticket: u64,
     },
-    /// Protocol 7: a command that is bound to a term, as the log has it. No earlier attempt has
-    /// been carried out.
+    /// A command that is bound to a term, as the log has it. No earlier attempt has been carried
+    /// out.
     BoundRequest {
         ticket: u64,
         #[rkyv(with = Inline)]
@@ -100,7 +98,7 @@ enum WireMessage<'a> {
         attempt: Attempt,
         command: Box<[u8]>,
     },
-    /// Protocol 7: a later step of a read, on the connection of the previous step.
+    /// A later step of a read, on the connection of the previous step.
     ConfirmedRequest {
         ticket: u64,
         request: Box<WireRequest<'a>>,
@@ -123,14 +121,14 @@ enum WireWhat<'a> {
     See(WireQuery<'a>),
 }
 
-/// Appends messages to a vector, as one archive. All nodes speak `protocol`.
+/// Appends messages to a vector, as one archive.
 ///
 /// # Panics
 /// If there are no messages, or if the seqs of events are not consecutive.
-pub(crate) fn encode(messages: &[ClientMessage], protocol: u16, out: &mut Vec<u8>) {
+pub(crate) fn encode(messages: &[ClientMessage], out: &mut Vec<u8>) {
     assert!(!messages.is_empty(), "a batch says something");
     let mut encoder = Encoder::default();
-    let wire = |message| WireMessage::new(message, protocol, &mut encoder);
+    let wire = |message| WireMessage::new(message, &mut encoder);
     let batch = WireBatch { messages: messages.iter().map(wire).collect() };
     let vec = std::mem::take(out);
     *out = rkyv::api::high::to_bytes_in::<_, Error>(&batch, vec)
@@ -218,7 +216,7 @@ impl<'a> WireMessage<'a> {
         }
     }
 
-    fn new(message: &'a ClientMessage, protocol: u16, encoder: &mut Encoder) -> WireMessage<'a> {
+    fn new(message: &'a ClientMessage, encoder: &mut Encoder) -> WireMessage<'a> {
         match message {
             ClientMessage::ToShard(ToShard::Request { ticket, request }) => {
                 WireMessage::of_request(ticket.0, request, encoder)
@@ -234,7 +232,7 @@ impl<'a> WireMessage<'a> {
                 WireMessage::Cancel { ticket: ticket.0 }
             }
             ClientMessage::FromShard(FromShard::Reply { ticket, reply }) => {
-                WireMessage::Reply { ticket: ticket.0, reply: WireReply::new(reply, protocol) }
+                WireMessage::Reply { ticket: ticket.0, reply: WireReply::new(reply) }
             }
             ClientMessage::FromShard(FromShard::Tail { tail, message }) => {
                 WireMessage::Tail { tail: tail.0, message: message.into() }

@@ -1,6 +1,5 @@
-//! The compact format of a turn's messages, from protocol 6. Nearly all messages append entries or
-//! acknowledge them, and each of those takes a few bytes beside its commands. Other messages keep
-//! their archive.
+//! The compact format of a turn's messages. Nearly all messages append entries or acknowledge them,
+//! and each of those takes a few bytes beside its commands. Other messages keep their archive.
 //!
 //! ```text
 //!  append    1 | group | term | previous term | previous index | committed | round

@@ -13,10 +13,6 @@ use serde_json::Value;
 use super::class::{Class, RateLimit};
 use crate::terminal::{escaped, for_terminal};
 
-/// Operators filter the lines of this crate by the target that they have in all releases.
-const OWN_TARGET: &str = r#""target":"starcite_server::"#;
-const RELEASED_TARGET: &str = r#""target":"starcite::server::"#;
-
 /// The pause between two attempts to write to a non-blocking descriptor.
 const RETRY: Duration = Duration::from_millis(10);
 /// The least time between two reports of dropped lines.
@@ -217,9 +213,8 @@ impl<'a> Line<'a> {
     fn push(&self, line: &[u8]) {
         // Without an early exit, the compiler checks many bytes at once.
         let is_plain = |all: bool, byte: &u8| all & matches!(byte, b' '..=b'~' | b'\n');
-        let is_general = !matches!(self.class, Class::Audit(_));
-        if self.is_json && (is_general || !line.iter().fold(true, is_plain)) {
-            let text = String::from_utf8_lossy(line).replacen(OWN_TARGET, RELEASED_TARGET, 1);
+        if self.is_json && !line.iter().fold(true, is_plain) {
+            let text = String::from_utf8_lossy(line);
             // JSON allows characters in strings that some readers take for the end of a line.
             self.queue.push(for_terminal(&text).as_bytes(), self.class);
         } else {

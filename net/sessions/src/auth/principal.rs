@@ -35,11 +35,11 @@ pub(super) struct Grant {
     scopes: Vec<Box<str>>,
     session_ids: Option<Vec<Box<str>>>,
     owner_principal_ids: Option<Vec<Box<str>>>,
-    /// The id of the service that requested the token. Nodes of 0.3.0 ignore and omit it.
+    /// The id of the service that requested the token. Tokens of 0.3.0 lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
     by: Option<Box<str>>,
-    /// When that service's backend token was issued, or else this token, in microseconds. Nodes of
-    /// 0.4.0 ignore and omit it.
+    /// When that service's backend token was issued, or else this token, in microseconds. Tokens of
+    /// 0.4.0 lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
     by_iat_us: Option<u64>,
     iat: u64,

@@ -1,11 +1,12 @@
 //! Restores a part of a session: compares what the session has, and adds what it lacks.
 
+use model::call;
 use model::error::{Code, Refusal};
-use model::history::{Restore, RestoreStep, RestoredPart};
-use model::ids::Micros;
+use model::history::{Import, Restore, RestoreStep, RestoredPart};
+use model::ids::{ArchiveId, Micros};
 use node::Gateway;
 
-use super::{Imported, TRIES, compare_events, differs, import_part, stored};
+use super::{Imported, TRIES, compare_events, differs, stored};
 
 /// Creates a session, or continues one of the same life and tenant whose events are the same so
 /// far.
@@ -38,9 +39,7 @@ pub(super) async fn restore_part(
                     return Ok(Imported::Known);
                 }
                 if part.next() < next {
-                    // This command cannot change a longer session. Its refusal tells a complete
-                    // one from an import that is still open.
-                    return import_part(gateway, restored.into_import()).await;
+                    return skip_earlier_part(gateway, part).await;
                 }
                 part.events.drain(..usize::try_from(next - part.first).expect("it has so many"));
                 part.first = next;
@@ -62,4 +61,22 @@ pub(super) async fn restore_part(
         }
     }
     Err(Code::SessionImporting.into())
+}
+
+/// Skips a part whose session has the same events, and later ones.
+///
+/// # Errors
+/// `SessionImporting` if the part follows the last event of its source, while the import of a
+/// longer source is still open. The part cannot complete that import.
+async fn skip_earlier_part(gateway: &Gateway, part: &Import) -> Result<Imported, Refusal> {
+    let is_opening = part.first == 1 && part.made.is_some();
+    let is_after_events = part.is_last || (part.events.is_empty() && !is_opening);
+    if is_after_events {
+        // Only an archiver's record shows whether the import of a context is open.
+        let record = gateway.request(call::record(ArchiveId(0), part.session.clone())).await?;
+        if record.row.importing {
+            return Err(Code::SessionImporting.into());
+        }
+    }
+    Ok(Imported::Known)
 }

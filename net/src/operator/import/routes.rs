@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 use sessions::audit::{Action, Actor, Entry};
 use sessions::input;
 
-use super::{IMPORT_BATCH_SESSIONS_MAX, ImportRequest, Imported, import, parse, position};
+use super::{IMPORT_BATCH_SESSIONS_MAX, Imported, import, parse, position};
 use crate::operator::{Operator, OpsClient};
 use model::command::Principal;
+use model::history::Restore;
 use model::ids::{Seq, SessionId};
 use model::reconcile::{KnownSession, Remedy};
 use sessions::deletion::damaged::discard;
@@ -86,7 +87,7 @@ pub(crate) async fn damaged(
     Ok(json!({"damaged": outcome?}))
 }
 
-fn parse_batch(mut body: &[u8]) -> Result<Vec<ImportRequest>, Refusal> {
+fn parse_batch(mut body: &[u8]) -> Result<Vec<Restore>, Refusal> {
     let mut parts = Vec::new();
     while !body.is_empty() {
         let invalid = |cause: &str| {
@@ -106,11 +107,7 @@ fn parse_batch(mut body: &[u8]) -> Result<Vec<ImportRequest>, Refusal> {
     Ok(parts)
 }
 
-async fn audited(
-    ops: OpsClient<'_>,
-    part: ImportRequest,
-    takes_deleted: bool,
-) -> Result<Value, Refusal> {
+async fn audited(ops: OpsClient<'_>, part: Restore, takes_deleted: bool) -> Result<Value, Refusal> {
     let entry = Entry::new(Action::OpsImport, Some(part.session().as_str()));
     let change = entry.begin(Actor::operator(ops.connection));
     let imported = import(&ops.shared.gateway, ops.operator, part, takes_deleted).await;

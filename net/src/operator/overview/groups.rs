@@ -24,7 +24,7 @@ impl GroupCounts {
         let lacks_room = |voters: &[MemberId]| {
             let voter_rows = voters.iter().filter_map(|voter| nodes.get(&voter.tag()));
             let (full, others): (Vec<&NodeRow>, Vec<&NodeRow>) =
-                voter_rows.partition(|node| node.report().is_full());
+                voter_rows.partition(|node| node.report().disk_is_full);
             let writers = others.iter().filter(|node| node.is_reachable()).count();
             !full.is_empty() && 2 * writers <= voters.len()
         };
@@ -40,18 +40,11 @@ impl GroupCounts {
 }
 
 /// How many deleted sessions some node or archive may still have something of.
-pub(crate) fn deletions_pending(
-    rows: &[Option<GroupRow>],
-    nodes: &NodesByTag<'_>,
-    factor: u32,
-) -> u64 {
+pub(crate) fn deletions_pending(rows: &[Option<GroupRow>], nodes: &NodesByTag<'_>) -> u64 {
     let has_report = |tag: &NameTag| nodes.get(tag).is_some_and(|node| node.report.is_some());
     let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
     for (tag, node) in nodes.iter().filter(|(tag, _)| has_report(tag)) {
-        let Some(by_group) = &node.report().deletions_by_group else {
-            return estimate_deletions(nodes, factor);
-        };
-        for &(group, count) in by_group {
+        for &(group, count) in &node.report().deletions_by_group {
             // A follower may be behind, so its count only stands in for a silent leader's.
             let leader = rows.get(group as usize).and_then(|row| Some(row.as_ref()?.leader.tag()));
             let leader = leader.filter(has_report);
@@ -62,11 +55,4 @@ pub(crate) fn deletions_pending(
         }
     }
     counts.values().sum::<usize>() as u64
-}
-
-/// Nodes before 0.7.0 report only their totals. Each deletion is in at most `factor` of those.
-fn estimate_deletions(nodes: &NodesByTag<'_>, factor: u32) -> u64 {
-    let totals = || nodes.values().map(|node| node.report().deletions_pending);
-    let shared = totals().sum::<u64>().div_ceil(factor.max(1).into());
-    totals().max().unwrap_or(0).max(shared)
 }

@@ -1,5 +1,5 @@
-//! A node's report about itself. Nodes and commands of other versions read it, so fields are only
-//! ever added, and each may be absent. They are sorted by name, as their keys always were.
+//! A node's report about itself. Nodes and commands of other versions read it, so each field may be
+//! absent. They are sorted by name, as their keys always were.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub struct NodeReport {
     pub broken_links: Vec<String>,
     pub chunks_repacked: u64,
     pub chunks_to_repack: u64,
-    /// By how much a wrong clock is ahead, or behind if negative. Since 0.7.0.
+    /// By how much a wrong clock is ahead, or behind if negative.
     pub clock_error_seconds: Option<i64>,
     pub core_loads: Vec<CoreLoad>,
     /// How the threads are pinned.
@@ -32,17 +32,17 @@ pub struct NodeReport {
     pub cores_for_groups: Option<usize>,
     pub damaged_chunk: Option<String>,
     pub damaged_table: Option<String>,
-    /// The parts of `deletions_pending`, for the groups that have some. Since 0.7.0.
-    pub deletions_by_group: Option<Vec<(u32, usize)>>,
+    /// The parts of `deletions_pending`, for the groups that have some.
+    pub deletions_by_group: Vec<(u32, usize)>,
     pub deletions_pending: u64,
-    /// The data nodes whose clocks differ from this node's. Since 0.7.0.
+    /// The data nodes whose clocks differ from this node's.
     pub differing_clocks: Vec<String>,
     pub disk_bytes: u64,
     pub disk_free_bytes: u64,
     pub disk_free_inodes: Option<u64>,
     pub disk_is_filled_by_design: bool,
-    /// Whether the node takes no appends for lack of space. Since 0.7.0.
-    pub disk_is_full: Option<bool>,
+    /// Whether the node takes no appends for lack of space.
+    pub disk_is_full: bool,
     pub disk_used_bytes: u64,
     pub divided: bool,
     pub erasure_obstacle: Option<String>,
@@ -59,9 +59,7 @@ pub struct NodeReport {
     /// Why the node is not ready. `Some(None)` if it is ready; `None` if it does not say.
     #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub reason: Option<Option<String>>,
-    /// Always false. The key was released.
-    pub repacking_awaits_upgrade: bool,
-    /// The nodes that keep exiting soon after their start. Since 0.7.0.
+    /// The nodes that keep exiting soon after their start.
     pub restarting_nodes: Vec<String>,
     pub session_store_percent: u64,
     pub sessions: u64,
@@ -69,7 +67,7 @@ pub struct NodeReport {
     pub signing_key: Option<String>,
     pub slow: bool,
     pub snapshot_failure: Option<String>,
-    /// Warnings about moves, doublings and drains. Since 0.7.0.
+    /// Warnings about moves, doublings and drains.
     pub stalled_changes: Vec<String>,
     pub start: Option<StartReport>,
     /// `backup` or `copy`, until the node is up to date.
@@ -114,10 +112,6 @@ pub struct ReceivedReport {
 impl NodeReport {
     pub fn archive(&self) -> Option<&ArchiveReport> {
         self.archive.as_ref()?.as_ref()
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        self.disk_is_full.unwrap_or(self.no_space)
     }
 
     pub fn reason(&self) -> Option<&str> {

@@ -1,5 +1,5 @@
-//! The response of `/ops/overview`. A starting node and older versions omit fields. They are sorted
-//! by name, as their keys always were.
+//! The response of `/ops/overview`. A starting node omits fields. They are sorted by name, as their
+//! keys always were.
 
 use std::sync::LazyLock;
 

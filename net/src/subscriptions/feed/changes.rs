@@ -49,7 +49,7 @@ pub(in crate::subscriptions) async fn with_changes(
     }
     let mut json = others.to_string();
     json.pop();
-    // A node of 0.3.0 may have begun this delivery without counting it.
+    // A feed of 0.3.0 may have an open delivery without a count.
     write!(json, ",\"deliveries\":{}", feed.deliveries.count.max(1)).expect("it is in memory");
     write!(json, ",\"changes\":[{}],\"sessions\":[", changes.join(",")).expect("it is in memory");
     for (place, row) in rows.values().enumerate() {

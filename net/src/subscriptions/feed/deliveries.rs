@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// Earlier deliveries whose workers can still report their progress.
 const WAKES_MAX: usize = 16;
 
-/// A node of 0.3.0 drops all of this when it changes the feed, so no guarantee may depend on it.
+/// Feeds of 0.3.0 lack all of this, so no guarantee may depend on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::subscriptions) struct Deliveries {

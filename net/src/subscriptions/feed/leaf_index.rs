@@ -2,7 +2,7 @@
 //! hidden session whose id sorts in the reverse order of the leaf's lowest id. The first row of a
 //! list is then the last leaf that begins at or before an id.
 //!
-//! Entries are hints. A node of 0.5.0 neither creates nor removes them, except with their feed.
+//! Entries are hints. In a feed that 0.5.0 has changed, some may be missing or stale.
 
 use std::fmt::Write;
 

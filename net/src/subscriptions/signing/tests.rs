@@ -1,6 +1,6 @@
+use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use model::ids::Micros;
 use model::intent::CallerName;
-use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 
 use super::*;
 
@@ -11,10 +11,7 @@ fn a_token_is_for_one_wake_of_one_subscription() {
     let holder =
         Credential { name: CallerName::service("acme", "api"), issued_at: Some(Micros(7)) };
     let token = signer.token("a", &wake, &holder);
-    let older =
-        format!("3.w_1.{}", URL_SAFE_NO_PAD.encode(signer.mac("a", &wake, None).as_bytes()));
-    assert_eq!(signer.read_token(&older, "a"), Some((wake.clone(), None)));
-    assert_eq!(signer.read_token(&token, "a"), Some((wake, Some(holder))));
+    assert_eq!(signer.read_token(&token, "a"), Some((wake, holder)));
     assert_eq!(signer.read_token(token.rsplit_once('.').unwrap().0, "a"), None);
     assert_eq!(signer.read_token(&token, "b"), None);
     assert_eq!(signer.read_token(&token.replace("3.w_1", "4.w_1"), "a"), None);

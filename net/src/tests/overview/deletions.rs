@@ -7,7 +7,7 @@ use crate::operator::NodeRow;
 use crate::operator::groups::deletions_pending;
 
 fn counting(name: &str, counts: &[(u32, usize)]) -> NodeRow {
-    named(name, |report| report.deletions_by_group = Some(counts.to_vec()))
+    named(name, |report| report.deletions_by_group = counts.to_vec())
 }
 
 fn down(name: &str) -> NodeRow {
@@ -15,7 +15,7 @@ fn down(name: &str) -> NodeRow {
 }
 
 fn count(rows: &[Option<GroupRow>], nodes: &[NodeRow]) -> u64 {
-    deletions_pending(rows, &by_tag(nodes), 3)
+    deletions_pending(rows, &by_tag(nodes))
 }
 
 #[test]
@@ -36,10 +36,4 @@ fn a_follower_that_is_behind_changes_nothing() {
     let rows = [Some(group(0, "abc")), Some(group(1, "abc"))];
     let nodes = [counting("a", &[(0, 9)]), counting("b", &[(0, 2), (1, 7)]), counting("c", &[])];
     assert_eq!(count(&rows, &nodes), 9);
-}
-
-#[test]
-fn the_totals_of_older_nodes_are_not_divided_by_absent_ones() {
-    let older = |name| named(name, |report| report.deletions_pending = 348);
-    assert_eq!(count(&[Some(group(0, "abc"))], &[older("a"), older("b"), down("c")]), 348);
 }

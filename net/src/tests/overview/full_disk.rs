@@ -11,7 +11,7 @@ const MEBIBYTE: u64 = 1024 * 1024;
 
 fn fill(report: &mut NodeReport) {
     report.no_space = true;
-    report.disk_is_full = Some(true);
+    report.disk_is_full = true;
     report.disk_free_bytes = 3 * MEBIBYTE;
     report.disk_free_inodes = Some(5_000);
 }
@@ -21,11 +21,7 @@ fn cluster(states: &str) -> Vec<NodeRow> {
     let node = |(state, name)| match state {
         "well" => named(name, |_| {}),
         "full" => named(name, fill),
-        "full-0.6.0" => named(name, |report| report.no_space = true),
-        "copying" => named(name, |report| {
-            report.no_space = true;
-            report.disk_is_full = Some(false);
-        }),
+        "copying" => named(name, |report| report.no_space = true),
         _ => NodeRow { node: name.to_owned(), ..silent(state) },
     };
     states.split(' ').zip(["a", "b", "c", "d"]).map(node).collect()
@@ -35,7 +31,6 @@ fn cluster(states: &str) -> Vec<NodeRow> {
 fn a_group_is_unavailable_without_a_majority_that_can_write() {
     for (states, voters, outgoing, verdict) in [
         ("full", "a", "", Verdict::Unavailable),
-        ("full-0.6.0", "a", "", Verdict::Unavailable),
         ("well well full", "abc", "", Verdict::Degraded),
         ("well well suspect", "abc", "", Verdict::Degraded),
         ("well full full", "abc", "", Verdict::Unavailable),
@@ -61,7 +56,7 @@ fn a_full_node_says_what_it_lacks_and_what_backups_take() {
     let cases: [(Change, &str); 5] = [
         (|_| {}, "a is full: its disk has 3 MiB free"),
         (|report| report.disk_free_inodes = Some(0), "has 3 MiB and 0 inodes free"),
-        (|report| report.disk_is_full = Some(false), "copy a group: its disk has 3 MiB free"),
+        (|report| report.disk_is_full = false, "copy a group: its disk has 3 MiB free"),
         (|report| report.backup_exclusive_bytes = 70 * MEBIBYTE, "disk would free 70 MiB"),
         (|report| report.backup_shared_bytes = 1, "keep the files that the node has replaced"),
     ];
@@ -83,7 +78,7 @@ fn a_node_is_called_full_unless_it_is_unready_for_another_reason() {
         (|report| report.reason = Some(None), "full"),
         (|report| report.reason = Some(text("issuer_keys")), "starting"),
         (|report| report.divided = true, "starting"),
-        (|report| report.disk_is_full = Some(false), "starting"),
+        (|report| report.disk_is_full = false, "starting"),
         (|report| report.start = Some(StartReport { percent: 1, step: String::new() }), "starting"),
     ];
     for (index, (change, state)) in cases.into_iter().enumerate() {

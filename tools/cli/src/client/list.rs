@@ -91,7 +91,8 @@ impl List {
         while 0 < left {
             let page = client.get(&format!("{url}&limit={}{cursor}", left.min(page_max)))?;
             let page: Page = serde_json::from_str(&page.success()?).map_err(unclear)?;
-            left = left.saturating_sub(self.print(&page, &mut table)?);
+            self.print(&page, &mut table)?;
+            left = left.saturating_sub(page.sessions.len() as u64);
             page.damaged.iter().for_each(|id| output::note(&format!("session {id} is damaged")));
             damaged += page.damaged.len();
             let Some(next) = page.next_cursor else { break };
@@ -121,27 +122,19 @@ impl List {
         options.chain(metadata).collect::<Vec<_>>().join("&")
     }
 
-    /// Returns the number of printed sessions.
-    fn print(&self, page: &Page, table: &mut Table) -> Result<u64, Failure> {
-        let mut count = 0;
+    fn print(&self, page: &Page, table: &mut Table) -> Result<(), Failure> {
         for json in &page.sessions {
-            let row: Row = serde_json::from_str(json.get()).map_err(unclear)?;
-            // A server of 0.4.0 ignores this filter.
-            if self.tenant.as_ref().is_some_and(|it| *it != row.creator_principal.tenant_id) {
-                continue;
-            }
-            count += 1;
             if self.json {
                 // Line breaks in strings are escaped, so these are between members.
                 output::line(&json.get().replace(['\n', '\r'], " "))?;
             } else {
-                table.push(row);
+                table.push(serde_json::from_str(json.get()).map_err(unclear)?);
             }
         }
         if !self.json {
             table.flush()?;
         }
-        Ok(count)
+        Ok(())
     }
 }
 

@@ -72,7 +72,6 @@ impl Backup {
             Freshness::CaughtUp { other_groups } => output::line(&format!(
                 "it is up to date as of {began}, but lacks {other_groups} groups of other nodes"
             ))?,
-            Freshness::Ready => output::line("the node's version cannot confirm that it is up to date")?,
             Freshness::Stopped => output::line("the node is stopped, so the copy ends at that stop")?,
         }
         if faults.is_empty() {

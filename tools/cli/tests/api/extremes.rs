@@ -4,9 +4,10 @@ use model::command::{Command, Principal};
 use model::context::{Config, Kind, PartTypes, Policy};
 use model::expiry::Expiry;
 use model::history::{
-    Import, ImportWith, ImportedContext, ImportedSession, ImportedWindow, WindowEntry,
+    Import, ImportWith, ImportedContext, ImportedSession, ImportedWindow, Restore, RestoreStep,
+    RestoredPart, WindowEntry,
 };
-use model::ids::{Seq, SessionId};
+use model::ids::{Micros, Seq, SessionId};
 use model::stream::{StreamFork, StreamSettings};
 use serde_json::{Value, json};
 
@@ -167,7 +168,14 @@ fn imported(kind: Option<Kind>, versions: &[u64]) -> ImportWith {
 }
 
 fn command(with: ImportWith) -> Vec<u8> {
-    Command::ImportWith(Box::new(with)).to_bytes()
+    let ImportWith { part, extras, .. } = with;
+    let made = part.made.as_ref().expect("it is the first");
+    let (created_at, updated_at) = (Micros(made.created_at), Micros(made.updated_at));
+    let tenant_id = made.creator.tenant_id.clone();
+
+    let part = RestoredPart { part, extras, tenant_id, updated_at, ttl_from: Micros(1) };
+    let step = RestoreStep::Part(Box::new(part));
+    Command::Restore(Box::new(Restore { created_at, step, at: 0 })).to_bytes()
 }
 
 fn import(server: &Server, command: Vec<u8>) -> Response {
@@ -214,6 +222,23 @@ fn an_imported_fork_of_a_stream_without_an_id_is_refused() {
 
     let refusal = import(&server, command).refused(400, "invalid_parameter");
     assert!(refusal["message"].to_string().contains("its origin has no id"), "{refusal}");
+}
+
+#[test]
+fn a_shorter_history_does_not_complete_the_import_of_a_context() {
+    let server = Server::start();
+    let send = |versions: &[u64], is_last| {
+        let mut with = imported(Some(Kind::Context), versions);
+        with.part.is_last = is_last;
+        import(&server, command(with))
+    };
+
+    send(&[1, 2], false).expect(200);
+    assert_eq!(send(&[1], false).expect(200)["imported"], false);
+    send(&[1], true).refused(409, "session_importing");
+
+    assert_eq!(send(&[1, 2, 3], true).expect(200)["imported"], true);
+    assert_eq!(send(&[1], true).expect(200)["imported"], false);
 }
 
 #[test]

@@ -231,7 +231,8 @@ fn a_response_shows_whether_the_body_was_streamed() {
     let id = api.session("probed");
     let target = target(&id, "?type=t&producer_id=p&producer_seq=1");
     let buffered = json!({"events": 0, "producer_seq": 1, "streamed_ms": 0});
-    until("the upgrade is recorded", || api.pipe(&target, LINES, "\n\n").expect(200) == buffered);
+    // A loaded machine may take a millisecond between the first byte and the last.
+    until("it takes no time", || api.pipe(&target, LINES, "\n\n").expect(200) == buffered);
     assert_eq!(api.last_seq(&id), 0);
     let mut pipe = Pipe::open(&server, &target, LINES);
     pipe.send("{}\n");

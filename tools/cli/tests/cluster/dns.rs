@@ -7,7 +7,6 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use model::cluster::PROTOCOL_6;
 use serde_json::json;
 
 use crate::harness::cluster::SECRET;
@@ -104,9 +103,6 @@ fn a_damaged_node_finds_its_peers_by_the_name_and_replaces_its_data() {
     nodes.iter_mut().for_each(start);
     nodes.iter().for_each(Server::await_ready);
     let node = &mut nodes[0];
-    until("the node has stored the upgrade", || {
-        node::kept_intent(node.data()).is_ok_and(|it| PROTOCOL_6 <= it.protocol())
-    });
     let id = node.api().session("kept");
     node.api().append_numbered(&id, "p", 1, 5);
     node.kill();

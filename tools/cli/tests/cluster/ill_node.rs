@@ -42,7 +42,6 @@ impl Drill {
         cluster.nodes.iter_mut().for_each(|node| node.add_environment(&environment));
         prepare(&mut cluster);
         let cluster = cluster.started();
-        cluster.await_protocol();
         let drill = Drill { token: backend_token(&cluster.nodes[0], "web"), cluster };
         let feed = json!({"type": "feed", "lease_ttl_ms": 2_000});
         drill.call(0, Request::new("PUT", FEED).json(&feed));

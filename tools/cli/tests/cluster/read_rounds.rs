@@ -185,7 +185,6 @@ fn a_replica_opens_another_nodes_tail_while_the_archive_hangs() {
     let mut cluster = Cluster::stopped(4);
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&environment));
     let cluster = cluster.started();
-    cluster.await_protocol();
     let api = cluster.nodes[0].api();
     let id = api.session("chat");
     fill(&api, &id, 1, 900);
@@ -242,7 +241,6 @@ fn a_replica_reads_for_another_node_only_within_the_callers_rights_and_life() {
     ];
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&environment));
     let cluster = cluster.started();
-    cluster.await_protocol();
     let [replica, router] = [0, 3].map(|node| cluster.nodes[node].api());
     let post =
         |token, path, body: Value| replica.call(&with(token, Request::post(path).json(&body)));
@@ -319,9 +317,7 @@ fn check_one_request<T>(router: &Server, name: &str, read: impl Fn() -> T) {
 fn start(nodes: usize) -> Cluster {
     let mut cluster = Cluster::stopped(nodes);
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[("STARCITE_SHARDS", "1")]));
-    let cluster = cluster.started();
-    cluster.await_protocol();
-    cluster
+    cluster.started()
 }
 
 /// A shard publishes its counters together, so an append to a session shows when they are current.

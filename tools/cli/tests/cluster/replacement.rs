@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use model::cluster::{NodeName, PROTOCOL_6};
+use model::cluster::NodeName;
 use model::error::Fatal;
 use node::{DataDir, Wanted};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -20,7 +20,8 @@ use crate::harness::wait::until;
 
 const DAMAGED: usize = 0;
 
-/// A cluster whose sessions have one event in a chunk, and one in the log.
+/// A new cluster, which has recorded no protocol. Its sessions have one event in a chunk, and one
+/// in the log.
 fn with_sessions() -> (Cluster, Vec<String>) {
     fill(Cluster::stopped(3))
 }
@@ -30,10 +31,6 @@ fn fill(mut cluster: Cluster) -> (Cluster, Vec<String>) {
         node.add_environment(&[AT_ONCE, ("STARCITE_SHARDS", "1")]);
     }
     let cluster = cluster.started();
-    until("all nodes have stored the upgrade", || {
-        let mut intents = cluster.nodes.iter().map(|it| node::kept_intent(it.data()));
-        intents.all(|intent| intent.is_ok_and(|it| PROTOCOL_6 <= it.protocol()))
-    });
     let sessions = cluster.sessions(12);
     cluster.append(&sessions, 1);
     cluster.nodes[1].api().flush();

@@ -57,7 +57,6 @@ fn a_hung_disk_fails_no_append_and_silences_no_tail() {
     let cluster = cluster.started();
     let [healthy, sick] = [0, SICK].map(|node| cluster.nodes[node].api());
     let sessions: Vec<_> = (0..2 * GROUPS).map(|_| healthy.session("hung")).collect();
-    cluster.await_protocol();
     await_leadership(&cluster);
     let tails: Vec<_> = sessions.iter().map(|id| sick.tail(id, "cursor=0")).collect();
     let append_to_all = || {

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
-use model::cluster::PROTOCOL_7;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -35,10 +34,6 @@ fn converse(api: &Api, session: &str, turn: usize) -> [String; 2] {
 fn no_request_fails_and_no_event_is_doubled_when_a_leader_falls_silent() {
     let _alone = alone();
     let cluster = Cluster::stopped(4).started();
-    until("the cluster has recorded its protocol", || {
-        let mut intents = cluster.nodes.iter().map(|node| node::kept_intent(node.data()));
-        intents.all(|intent| intent.is_ok_and(|it| PROTOCOL_7 <= it.protocol()))
-    });
     let api = cluster.nodes[0].api();
     let sessions: Vec<String> = (0..2 * GROUPS).map(|_| api.session("chat")).collect();
     let turns = &AtomicUsize::new(0);

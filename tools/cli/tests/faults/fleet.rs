@@ -90,6 +90,25 @@ impl Fleet {
         self.cluster.nodes[node].add_environment(variables);
     }
 
+    /// Lets the first node found the cluster alone, so that the others join it at their start. All
+    /// of them also know a router that never starts.
+    pub(crate) fn found_alone_and_add_router(&mut self) {
+        let entry = |place| format!("{}@{}", name(place), listener(place, PEER_PORT));
+        self.configure(0, &[("CLUSTER_NODES", &entry(0))]);
+        self.spawn(0);
+        self.await_ready();
+        self.stop(0);
+
+        let entries: Vec<String> = (0..=NODES).map(entry).collect();
+        let (nodes, data_nodes) = (entries.join(","), NAMES.join(","));
+        for node in 0..NODES {
+            self.configure(
+                node,
+                &[("CLUSTER_NODES", &nodes), ("STARCITE_WRITE_NODE_IDS", &data_nodes)],
+            );
+        }
+    }
+
     /// The directory of an archive for all nodes. It is deleted with theirs.
     pub(crate) fn archive(&self) -> PathBuf {
         self.nodes[0].directory().join("archive")

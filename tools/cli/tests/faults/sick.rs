@@ -143,7 +143,6 @@ fn fall_ill(stage: &Stage, sickness: Sickness, leads: bool) {
 #[ignore = "needs root and cgroups v1"]
 fn a_sick_node_loses_and_repeats_nothing() {
     let mut stage = Stage::steady("a sick node", Some(NODE));
-    stage.fleet.await_protocol();
     stage.fleet.await_order();
     for sickness in [Sickness::Disk, Sickness::Cpu, Sickness::Network] {
         stage.fleet.drain(NODE);
@@ -164,7 +163,6 @@ fn a_sick_node_loses_and_repeats_nothing() {
 #[ignore = "needs root"]
 fn a_slow_link_fails_no_request_at_the_other_nodes() {
     let mut stage = Stage::steady("a slow link", Some(NODE));
-    stage.fleet.await_protocol();
     until("it leads a group", || 0 < stage.fleet.led(NODE));
     stage.phase("a round trip of 0.4 s", |stage| {
         set_links(stage, Link { delay: Duration::from_millis(200), ..Link::default() });

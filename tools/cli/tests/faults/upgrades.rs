@@ -1,5 +1,4 @@
-//! A rolling upgrade under load, from the last release to the current one. The cluster has an
-//! archive in the layout `v1`, which no setting names.
+//! A rolling upgrade under load, from the last release to the current one.
 
 use std::path::Path;
 
@@ -55,6 +54,7 @@ fn upgrade(stage: &mut Stage, node: usize, inspect: impl FnOnce(&Fleet, usize)) 
     });
 }
 
+/// The cluster has an archive in the layout `v1`, which no setting names.
 #[test]
 #[ignore = "needs the last release"]
 fn an_older_cluster_is_upgraded_node_by_node() {
@@ -94,6 +94,53 @@ fn an_older_cluster_is_upgraded_node_by_node() {
     });
     chats.finish();
     stage.finish_with(|stage, logs| check_archive(stage, logs, "v1", &old));
+}
+
+/// A grown cluster of 0.7.0 records its protocol only once all its routers are connected. Until
+/// then its nodes send the forms of protocol 6.
+#[test]
+#[ignore = "needs the last release"]
+fn a_cluster_that_has_recorded_no_protocol_is_upgraded() {
+    let old = services::released_binary();
+    let mut stage = Stage::prepared("upgrade without a record", |fleet| {
+        (0..NODES).for_each(|node| fleet.install(node, Some(&old)));
+        fleet.found_alone_and_add_router();
+    });
+    stage.fleet.says(0, &["ops", "members", "wait"]);
+    let chats = Chats::start();
+
+    upgrade(&mut stage, 0, |_, _| {});
+    stage.fleet.await_order();
+    check_redaction(&stage.fleet);
+    check_lists(&stage.fleet);
+    stage.phase_and_ready("b is upgraded".to_owned(), |stage| replace(stage, 1, None, |_, _| {}));
+    stage.phase_and_ready("a goes back".to_owned(), |stage| {
+        replace(stage, 0, Some(&old), |fleet, node| check_readable(fleet, node, &old));
+    });
+
+    for node in &stage.fleet.nodes {
+        let intent = node::kept_intent(node.data()).expect("it has stored the drains");
+        assert_eq!(intent.protocol(), 0, "the router is down");
+    }
+    chats.finish();
+    stage.finish();
+}
+
+/// Each node lists the sessions of the groups that the others lead.
+fn check_lists(fleet: &Fleet) {
+    let (mut caller, metadata) = (Caller::new(), json!({"drill": "listed"}));
+    for number in 0..2 * GROUPS {
+        let session = json!({"id": format!("listed-{number}"), "metadata": metadata});
+        caller.post("/v1/sessions", &session, &[201, 409]);
+    }
+
+    let list = Request::get("/v1/sessions?metadata.drill=listed");
+    for node in &fleet.nodes {
+        until("the node lists all sessions", || {
+            let Ok(page) = node.api().try_call(&list) else { return false };
+            page.text().matches("\"listed-").count() == 2 * GROUPS as usize
+        });
+    }
 }
 
 /// A redaction reaches the nodes of both versions.

@@ -85,12 +85,6 @@ impl Cluster {
         self.running().for_each(Server::await_ready);
     }
 
-    /// Waits until a new cluster has recorded its peer protocol, which is its first order.
-    pub(crate) fn await_protocol(&self) {
-        let has_order = |node: &Server| node.log().contains("operator settings applied");
-        until("the protocol is recorded", || self.running().all(has_order));
-    }
-
     fn running(&self) -> impl Iterator<Item = &Server> {
         self.nodes.iter().zip(&self.up).filter(|(_, up)| **up).map(|(node, _)| node)
     }

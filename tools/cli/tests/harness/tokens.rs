@@ -38,7 +38,7 @@ pub(crate) fn backend_token(server: &Server, name: &str) -> String {
     text.lines().next().expect("the token comes first").to_owned()
 }
 
-/// Revokes such tokens. A new cluster must first record its protocol.
+/// Revokes such tokens. Retries while the cluster is unavailable.
 pub(crate) fn revoke(server: &Server, name: &str, more: &[&str]) {
     let words = [&["token", "revoke", "--tenant", "acme", "--name", name], more].concat();
     until("the revocation is recorded", || {

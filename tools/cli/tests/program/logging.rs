@@ -95,13 +95,6 @@ fn a_log_that_is_read_again_reports_dropped_lines() {
 }
 
 #[test]
-fn lines_of_the_server_keep_their_released_target() {
-    let server = Server::start_with(&[("STARCITE_LOG_FORMAT", "json")]);
-    let target = r#""target":"starcite::server::serve""#;
-    until("the start is logged", || server.log().contains(target));
-}
-
-#[test]
 fn a_server_that_is_not_optimized_says_so_once() {
     let server = Server::start_with(&[("STARCITE_LOG_FORMAT", "json")]);
     until("the start is logged", || server.log().contains("server started"));

@@ -1,4 +1,4 @@
-//! The names that released versions show to users. `released_names/names.txt` lists them, and each
+//! The names that the last release shows to users. `released_names/names.txt` lists them, and each
 //! must still work.
 
 use std::fs;
@@ -14,7 +14,6 @@ use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::server::{Server, starcite};
 use crate::harness::sources::{copy_package, sources};
-use crate::harness::wait::until;
 
 const NAMES: &str = include_str!("released_names/names.txt");
 const KINDS: [&str; 8] =
@@ -79,18 +78,6 @@ fn metrics_and_their_labels() {
         let found = names.iter().find(|(_, name)| *name == words[0]);
         found.is_some_and(|(metric, _)| words[1..].iter().all(|it| metric.labels().contains(it)))
     });
-}
-
-#[test]
-fn a_renamed_metric_is_served_under_both_names() {
-    let server = Server::shared();
-    for name in ["starcite_learner_waits_total", "starcite_newcomer_waits_total"] {
-        let lines = [format!("# TYPE {name} counter\n"), format!("\n{name}{{shard=\"0\"}} ")];
-        until(name, || {
-            let text = server.api().get("/metrics").text();
-            lines.iter().all(|line| text.contains(line))
-        });
-    }
 }
 
 #[test]

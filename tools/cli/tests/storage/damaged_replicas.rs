@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use model::cluster::{DataNode, PROTOCOL_7, name_tag, replicas};
+use model::cluster::{DataNode, name_tag, replicas};
 use model::ids::Placement;
 use serde_json::json;
 
@@ -26,10 +26,6 @@ fn with_damaged(chats: &[String]) -> Cluster {
         node.add_environment(&[AT_ONCE, ("STARCITE_SHARDS", "1")]);
     }
     let mut cluster = cluster.started();
-    until("all nodes have stored the upgrade", || {
-        let mut intents = cluster.nodes.iter().map(|it| node::kept_intent(it.data()));
-        intents.all(|intent| intent.is_ok_and(|it| PROTOCOL_7 <= it.protocol()))
-    });
     let api = cluster.nodes[0].api();
     for chat in chats {
         api.post("/v1/sessions", &json!({"id": chat, "title": title(chat)})).expect(201);

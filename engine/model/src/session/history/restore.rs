@@ -3,7 +3,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::{Import, ImportWith, NUMBER_MAX, OptionalFields, check_events, ensure, is_json};
+use super::{Import, NUMBER_MAX, OptionalFields, check_events, ensure, is_json};
 use crate::archived::Attach;
 use crate::creation::Tagged;
 use crate::ids::{ArchivedSessionId, Micros, Seq, SessionId};
@@ -145,11 +145,6 @@ impl ArchivedRestore {
 }
 
 impl RestoredPart {
-    /// The part for groups and servers that do not know [`Restore`].
-    pub fn into_import(self) -> ImportWith {
-        ImportWith { part: self.part, extras: self.extras, at: 0 }
-    }
-
     /// # Errors
     /// Why a server refuses the part.
     pub fn check(&self, created_at: Micros) -> Result<(), String> {

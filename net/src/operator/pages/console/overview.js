@@ -13,7 +13,7 @@ const sum = (/** @type {number[]} */ numbers) => numbers.reduce((all, one) => al
 
 /** @param {URLSearchParams} query @param {AbortSignal} signal @returns {View} */
 export function overviewView(query, signal) {
-  const wantsHour = query.get("range") === "hour"
+  const isHour = query.get("range") === "hour"
   const [problems, tiles, rest] = [
     h("ul", { id: "problems" }),
     h("div", "tiles"),
@@ -36,8 +36,6 @@ export function overviewView(query, signal) {
     content: [heading("Overview", ranges), problems, tiles, charts, rest],
     show(overview) {
       const { nodes, leaders } = overview
-      // Nodes of 0.3.0 report only minutes, and the rate must include their events.
-      const isHour = wantsHour || nodes.some(({ report }) => report?.minutes && !report.ten_seconds)
       const { times, rates, p50, p99 } = combine(nodes, isHour)
       rate.plot.setData([times, rates])
       latency.plot.setData([times, p99, p50])

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use model::error::Code;
 use node::storage::dry_run::is_in_use;
 use serde::Deserialize;
 
@@ -21,8 +20,6 @@ pub(super) enum Freshness {
     CaughtUp {
         other_groups: u32,
     },
-    /// A node of 0.4.0 or earlier tells only that it is ready.
-    Ready,
     Stopped,
     /// Has the reason.
     Behind(String),
@@ -60,16 +57,7 @@ pub(super) fn wait(data_dir: &Path) -> Freshness {
 
 /// `targets` keeps each leader's first report. Under load, a follower may never reach the newest.
 fn poll(console: &Console, targets: &mut BTreeMap<u32, u64>) -> Result<Freshness, ConsoleError> {
-    let Replication { alone, groups, other_groups } = match console.replication() {
-        Err(ConsoleError::Refused { code, .. }) if code == Code::NotFound.name() => {
-            let status = console.status()?;
-            if status["local_ready"] == true || status["local_drained"] == true {
-                return Ok(Freshness::Ready);
-            }
-            return Ok(Freshness::Behind("it is not ready".to_owned()));
-        }
-        response => response?,
-    };
+    let Replication { alone, groups, other_groups } = console.replication()?;
     if groups.is_empty() && !alone {
         return Ok(Freshness::Behind("it is a member of no group".to_owned()));
     }

@@ -97,28 +97,11 @@ impl Target {
 
     /// Restores suspensions and revocations, and reminds the operator of later ones.
     pub(crate) fn restrict(&self, all: &Restrictions) -> Result<(), Failure> {
-        if !self.request(Console::has_revocations).map_err(|error| self.failed(error))? {
-            let text = "the server is older than 0.5.0, and would ignore revocations; upgrade it";
-            return Err(self.fail(Failure::failed(text)));
-        }
-        let (mut orders, began) = (all.orders().peekable(), Instant::now());
+        let mut orders = all.orders().peekable();
         let takes_tokens = loop {
             let mut some = Restrictions::default();
             some.merge(orders.by_ref().take(ORDERS_PER_REQUEST));
-            let send = || self.request(|console| console.import_restrictions(&some));
-            let mut sent = send();
-            if let Err(error @ ConsoleError::Refused { text, .. }) = &sent
-                && is(error, &[Code::ClusterUpgrading])
-            {
-                output::note(&format!("waiting up to {} s: {text}", TIMEOUT.as_secs()));
-            }
-            // A node that the cluster waits for may be about to start.
-            while sent.as_ref().is_err_and(|it| is(it, &[Code::ClusterUpgrading]))
-                && began.elapsed() < TIMEOUT
-            {
-                thread::sleep(PAUSE);
-                sent = send();
-            }
+            let sent = self.request(|console| console.import_restrictions(&some));
             let response = sent.map_err(|error| self.failed(error))?;
             let resumed = response["resumed"].to_string();
             let resumed = Json::parse(&resumed).ok().and_then(Json::as_array).unwrap_or_default();
@@ -162,11 +145,7 @@ impl Target {
         id: &SessionId,
         known: Option<&KnownSession>,
     ) -> Result<bool, Failure> {
-        match self.request(|console| console.damaged(id, known)) {
-            // Earlier releases lack the route.
-            Err(error) if is(&error, &[Code::NotFound]) => Ok(false),
-            outcome => outcome.map_err(|error| self.failed(error)),
-        }
+        self.request(|console| console.damaged(id, known)).map_err(|error| self.failed(error))
     }
 
     /// A life of a session on the server.
@@ -237,7 +216,7 @@ impl Target {
         created_at: Micros,
         step: RestoreStep,
     ) -> Result<Outcome, Failure> {
-        let open = [Code::SessionImporting, Code::ClusterUpgrading, Code::InvalidParameter];
+        let open = [Code::SessionImporting, Code::InvalidParameter];
         self.judge(self.import(&command(created_at, step)), &open)
     }
 

@@ -191,12 +191,6 @@ impl Console {
         self.post(&format!("/ops/{command}?{query}"))
     }
 
-    /// False for 0.4.0. Trying a new route would not tell: on the clients' port, an unknown route
-    /// gets the same 401 as an outdated operator's token.
-    pub(crate) fn has_revocations(&self) -> Result<bool> {
-        Ok(self.get("/ops/callers?limit=1")?["revoked"].is_array())
-    }
-
     /// The response has `takes_tokens`, and the callers that were `resumed` by this request.
     pub(crate) fn import_restrictions(&self, restrictions: &Restrictions) -> Result<Value> {
         let body = restrictions.to_json().to_string();
@@ -423,7 +417,7 @@ fn parsed<T: DeserializeOwned>(response: Value) -> Result<T> {
     })
 }
 
-/// The items of a list in a response. An older server may omit the list.
+/// The items of a list in a response.
 pub(crate) fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }

@@ -215,7 +215,7 @@ fn a_suspension_ends_open_streams_and_blocks_issued_tokens() {
 
     let order = |verb, principal| ["ops", verb, "--tenant", "acme", "--principal", principal];
     refuses(server, &order("suspend", "ann"), "user:ID, agent:ID or service:ID");
-    until("the upgrade is recorded", || run(server, &order("suspend", "user:ann")).0 == 0);
+    until("the order is recorded", || run(server, &order("suspend", "user:ann")).0 == 0);
     assert_eq!(
         [tail.closed(), phoenix.closed()],
         [0; 2].map(|_| (4003, "caller_suspended".into()))

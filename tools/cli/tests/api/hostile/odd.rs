@@ -57,7 +57,6 @@ fn no_request_through_a_router_ends_a_node() {
     let mut cluster = Cluster::stopped(4);
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[ALLOW_WEBHOOKS]));
     let cluster = cluster.started();
-    cluster.await_protocol();
     let webhook = Webhook::start(|| r#"{"done":true}"#.to_owned()).url;
     let sender = Sender { address: cluster.nodes[3].address(), token: None, webhook };
 

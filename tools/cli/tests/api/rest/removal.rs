@@ -111,28 +111,12 @@ fn a_removal_survives_the_kill_of_all_nodes() {
     let api = cluster.nodes[0].api();
     let (id, path) = create(&api, &json!({"a": "1", "b": "2"}));
     let removal = json!({"remove_metadata": ["a"]});
-    until("the cluster has recorded its protocol", || api.patch(&path, &removal).status == 200);
+    api.patch(&path, &removal).expect(200);
     (0..3).for_each(|node| cluster.kill(node));
     let cluster = cluster.started();
     for node in &cluster.nodes {
         let api = node.api();
         until("the group has a leader", || api.get(&path).status == 200);
         assert_eq!(api.row(&id)["metadata"], json!({"b": "2"}));
-    }
-}
-
-#[test]
-#[ignore = "needs the last release"]
-fn a_removal_works_while_the_cluster_is_upgraded() {
-    let release = services::released_binary();
-    let mut cluster = Cluster::stopped(3);
-    cluster.nodes[2].binary = release;
-    let cluster = cluster.started();
-    for (writer, reader) in [(0, 2), (2, 0)] {
-        let api = cluster.nodes[writer].api();
-        let (id, path) = create(&api, &json!({"a": "1"}));
-        let change = json!({"remove_metadata": ["a"]});
-        until("the protocol is recorded", || api.patch(&path, &change).status == 200);
-        assert_eq!(cluster.nodes[reader].api().row(&id)["metadata"], json!({}));
     }
 }

@@ -143,6 +143,26 @@ fn a_token_from_the_future_is_refused_and_named_despite_a_revocation() {
     assert!(text.contains("revoke again after that time"), "{text}");
 }
 
+/// That release revokes nothing until it has recorded the protocol, which no other node does.
+#[test]
+#[ignore = "needs the last release"]
+fn a_node_that_returns_to_the_last_release_keeps_and_takes_revocations() {
+    let mut cluster = Cluster::stopped(3);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&OWN_TOKENS));
+    let mut cluster = cluster.started();
+    let [before, after] = ["before", "after"].map(|name| backend_token(&cluster.nodes[0], name));
+    revoke(&cluster.nodes[0], "before", &[]);
+
+    cluster.stop(2);
+    cluster.nodes[2].binary = services::released_binary();
+    cluster.restart(2);
+    assert_eq!(list_status(&cluster.nodes[2], &before), 401);
+    revoke(&cluster.nodes[2], "after", &[]);
+    for node in &cluster.nodes {
+        until("it refuses the token", || list_status(node, &after) == 401);
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_node_needs_the_orders_and_the_clusters_key() {

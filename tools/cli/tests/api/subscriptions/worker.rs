@@ -37,13 +37,7 @@ impl Worker {
     /// A worker of a new feed.
     pub(super) fn create(api: Api, feed: &str, mut settings: Value) -> Worker {
         settings["type"] = "feed".into();
-        // A cluster is ready before it has recorded the protocol that feeds need.
-        until("the cluster knows feeds", || {
-            let response = api.call(&put(&path(feed, ""), &settings));
-            let is_upgrading = response.text().contains("CLUSTER_UPGRADING");
-            assert!(is_upgrading || response.status == 201, "{response:?}");
-            !is_upgrading
-        });
+        api.call(&put(&path(feed, ""), &settings)).expect(201);
         Worker::new(api, feed)
     }
 

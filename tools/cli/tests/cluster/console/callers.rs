@@ -18,10 +18,8 @@ fn an_operator_sees_a_feed_and_suspends_a_caller() {
     let status = |token: &str, request: Request| server.api().call(&with(token, request)).status;
     let create = |token: &str| status(token, Request::post("/v1/sessions").json(&json!({})));
     assert_eq!(create(&user), 201);
-    until("the cluster has recorded its protocol, and accepts a feed", || {
-        let request = Request::new("PUT", "/v1/stream/__ds/subscriptions/search");
-        status(&backend, request.json(&json!({"type": "feed"}))) == 201
-    });
+    let request = Request::new("PUT", "/v1/stream/__ds/subscriptions/search");
+    assert_eq!(status(&backend, request.json(&json!({"type": "feed"}))), 201);
 
     let page = &mut open(&server);
     click(page, "nav a", "Feeds");

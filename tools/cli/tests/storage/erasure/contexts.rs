@@ -102,7 +102,6 @@ fn a_token_finds_none_where_no_key_opens_them() {
 #[ignore = "slow"]
 fn a_node_searches_the_groups_of_which_it_has_no_replica() {
     let cluster = Cluster::stopped(4).started();
-    cluster.await_protocol();
     let paths: Vec<String> = (0..40).map(|n| format!("/v1/contexts/{n}")).collect();
     paths.iter().for_each(|path| create(&cluster.nodes[0], path, &json!("ann"), SECRET));
     delete(&cluster.nodes[3], "user=ann", &[]).says(0, "deleted_at");

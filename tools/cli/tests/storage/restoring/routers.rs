@@ -5,8 +5,6 @@ use serde_json::json;
 use super::{Archive, Ended};
 use crate::harness::cluster::Cluster;
 use crate::harness::http::Request;
-use crate::harness::operator::run;
-use crate::harness::server::Server;
 use crate::harness::tokens::{OWN_TOKENS, backend_token, list_status, revoke, with};
 use crate::harness::wait::until;
 use crate::storage::test_archive::for_each_layout;
@@ -26,13 +24,6 @@ fn a_new_cluster_does_not_wait_for_its_router(layout: &str) {
     restore_without_router(&Archive::local(layout));
 }
 
-/// Three data nodes and the router `d`, all stopped.
-fn stopped_cluster(settings: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster::stopped(4);
-    cluster.nodes.iter_mut().for_each(|node| node.add_environment(settings));
-    cluster
-}
-
 fn restore_without_router(archive: &Archive) {
     let mut lost = archive.start(&OWN_TOKENS);
     let [leaked, valid] = ["leaked", "valid"].map(|name| backend_token(&lost, name));
@@ -45,7 +36,9 @@ fn restore_without_router(archive: &Archive) {
     });
     lost.kill();
 
-    let mut cluster = stopped_cluster(&archive.with(&OWN_TOKENS));
+    // The fourth node is a router.
+    let mut cluster = Cluster::stopped(4);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&archive.with(&OWN_TOKENS)));
     (0..3).for_each(|node| cluster.spawn(node));
     cluster.await_ready();
     let first = &cluster.nodes[0];
@@ -57,27 +50,4 @@ fn restore_without_router(archive: &Archive) {
     cluster.restart(3);
     until("the router serves", || list_status(&cluster.nodes[3], &valid) == 200);
     assert_eq!(list_status(&cluster.nodes[3], &leaked), 401);
-}
-
-#[test]
-#[ignore = "slow"]
-fn any_other_cluster_waits_for_its_router_and_names_it() {
-    // A node that has run alone brings a cluster that has recorded no protocol.
-    let mut cluster = stopped_cluster(&OWN_TOKENS);
-    let mut alone = Server::start_with(&[("NODE_NAME", "a"), ("STARCITE_NUM_GROUPS", "16")]);
-    alone.kill();
-    cluster.nodes[0].set_data(alone.data().to_owned());
-    (0..3).for_each(|node| cluster.spawn(node));
-    cluster.await_ready();
-
-    let first = &cluster.nodes[0];
-    until("the refusal names only the router", || {
-        let (status, text) = run(first, &["token", "revoke", "--tenant=acme", "--name=leaked"]);
-        assert!(status == 1 && text.contains("cluster_upgrading"), "{text}");
-        text.contains("(not connected: d)")
-    });
-    until("the log names it", || first.log().contains(r#""nodes":"not connected: d""#));
-
-    cluster.restart(3);
-    revoke(&cluster.nodes[0], "leaked", &[]);
 }
