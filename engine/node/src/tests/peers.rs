@@ -226,7 +226,7 @@ fn an_inbox_frees_the_memory_of_a_burst() {
 #[test]
 fn the_times_that_many_shards_send_together_reach_the_shards_once() {
     let (heard, member, now) = (Heard::default(), MemberId(7), std::time::Instant::now());
-    heard.set(member, Some(6));
+    heard.set(member, true);
     assert_eq!((0..64).filter(|_| heard.takes_clock(member, now)).count(), 1);
     assert!(heard.takes_clock(member, now + std::time::Duration::from_secs(1)));
 }
