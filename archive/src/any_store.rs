@@ -1,5 +1,6 @@
 //! The available kinds of archives.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,18 +10,23 @@ use model::config::{Adapter, ArchiveSettings};
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::limits::ARCHIVE_DATABASE_WRITES_AT_ONCE;
 use objects::Objects;
 use objects::archiver::{Backend, Threads};
 use objects::bucket::{Bucket, ConditionForms, Listing, Object, Only, Put};
 use objects::formats::{
-    BucketLocation, ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument,
-    RedactionMark, Redactions, SessionDocument,
+    BucketLocation, ContextDocument, DeletionTombstone, Line, OwnerNote, RecordDocument,
+    RedactionTombstone, Redactions, SessionDocument, TombstonePage,
 };
+use objects::packed::PackedLayout;
 use objects::store::evidence::{Counted, Counter, Holding, Remains};
-use objects::store::{ArchiveResult, Identity, Listed, Store, Stored};
+use objects::store::{
+    Administer, ArchiveResult, Browse, Capabilities, Identity, Layout, Listed, Repacking, Store,
+    Stored, WriteOutcome,
+};
 
 use crate::directory::Directory;
-use crate::postgres::Postgres;
+use crate::postgres::{DatabaseFault, Postgres};
 use crate::retry::{self, User};
 use crate::s3::{Credentials, S3Bucket, Versioning};
 
@@ -67,36 +73,49 @@ impl AnyStore {
         })
     }
 
+    /// What makes the archive's database unfit for it, if it has one.
+    pub(crate) async fn database_fault(&self) -> ArchiveResult<Option<DatabaseFault>> {
+        let AnyStore::Postgres(database) = self else { return Ok(None) };
+        database.fault().await
+    }
+
+    pub(crate) fn s3_bucket(&self) -> Option<&S3Bucket> {
+        let AnyStore::Objects(objects) = self else { return None };
+        let AnyBucket::S3(bucket) = objects.bucket() else { return None };
+        Some(bucket)
+    }
+
     /// The credentials of an S3 archive.
     pub(crate) fn credentials(&self) -> Option<Credentials> {
-        let AnyBucket::S3(bucket) = self.objects()?.bucket() else { return None };
-        Some(bucket.credentials().clone())
+        Some(self.s3_bucket()?.credentials().clone())
     }
 
     /// The versioning of an S3 archive.
     pub(crate) fn versioning(&self) -> Option<Versioning> {
-        let AnyBucket::S3(bucket) = self.objects()?.bucket() else { return None };
-        Some(bucket.versioning().clone())
+        Some(self.s3_bucket()?.versioning().clone())
     }
 }
-
-/// Evaluates the first expression for a bucket or a directory, and the second for a database.
-macro_rules! with_objects {
-    ($any:expr, $objects:ident => $call:expr, else $database:expr) => {
-        match objects::archiver::Backend::objects(&*$any) {
-            Some($objects) => $call,
-            None => $database,
-        }
-    };
-}
-pub(crate) use with_objects;
 
 impl Backend for AnyStore {
     type Bucket = AnyBucket;
 
-    fn objects(&self) -> Option<&Objects<AnyBucket>> {
+    fn parts(&self) -> Option<&PackedLayout<AnyBucket>> {
         let AnyStore::Objects(objects) = self else { return None };
-        Some(objects)
+        objects.parts()
+    }
+
+    async fn switch_to_parts(&self) -> ArchiveResult<()> {
+        match self {
+            AnyStore::Objects(objects) => objects.switch_to_parts().await,
+            AnyStore::Postgres(_) => Ok(()),
+        }
+    }
+
+    fn writes_at_once(&self) -> usize {
+        match self {
+            AnyStore::Objects(objects) => objects.writes_at_once(),
+            AnyStore::Postgres(_) => ARCHIVE_DATABASE_WRITES_AT_ONCE,
+        }
     }
 
     async fn probe_write(&self, prober: u64) -> ArchiveResult<()> {
@@ -175,32 +194,49 @@ impl Store for AnyStore {
         identify(known: Option<Identity>) -> Identity;
         remains() -> Remains;
         create_identity(proven: Option<ArchiveId>) -> ();
-        write(life: &NumberedLife, row: &SessionRow, lines: &[Line]) -> Stored;
-        write_session(life: &NumberedLife, row: &SessionRow, context: Option<&ContextState>) -> ();
+        write(incarnation: &NumberedLife, row: &SessionRow, lines: &[Line]) -> Stored;
+        write_session(incarnation: &NumberedLife, row: &SessionRow, context: Option<&ContextState>) -> ();
         write_record(record: &RecordDocument) -> ();
-        read(life: &NumberedLife, stored: Option<Point>, first: Seq, last: Seq) -> Vec<Line>;
-        mark_deleted(mark: &DeletionMark) -> ();
-        is_deleted(life: &NumberedLife) -> bool;
-        is_undisputed(life: &NumberedLife) -> bool;
-        erase(life: &NumberedLife) -> ();
+        read(incarnation: &NumberedLife, stored: Option<Point>, first: Seq, last: Seq) -> Vec<Line>;
+        split_read(incarnation: &NumberedLife, stored: Option<Point>, seqs: RangeInclusive<Seq>)
+            -> Vec<RangeInclusive<Seq>>;
+        write_deletion(tombstone: &DeletionTombstone) -> ();
+        is_deleted(incarnation: &NumberedLife) -> bool;
+        is_undisputed(incarnation: &NumberedLife) -> bool;
+        erase(incarnation: &NumberedLife) -> ();
         sweep(now: Micros, after: Option<&str>) -> Option<String>;
-        mark_redacted(mark: &RedactionMark) -> ();
-        replace_redacted(life: &NumberedLife, redactions: &Redactions) -> ();
+        write_redaction(tombstone: &RedactionTombstone) -> ();
+        replace_redacted(incarnation: &NumberedLife, redactions: &Redactions) -> ();
         replace_owner(found: Option<OwnerNote>, note: OwnerNote) -> ();
         owner() -> Option<OwnerNote>;
         id() -> Option<ArchiveId>;
-        deletions(session: &SessionId) -> Vec<DeletionMark>;
-        all_deletions(after: Option<&str>) -> MarkPage<DeletionMark>;
-        redactions(session: &SessionId) -> Vec<RedactionMark>;
-        all_redactions(after: Option<&str>) -> MarkPage<RedactionMark>;
+        deletions(session: &SessionId) -> Vec<DeletionTombstone>;
+        all_deletions(after: Option<&str>) -> TombstonePage<DeletionTombstone>;
+        redactions(session: &SessionId) -> Vec<RedactionTombstone>;
+        all_redactions(after: Option<&str>) -> TombstonePage<RedactionTombstone>;
+        holding(incarnation: &NumberedLife) -> Holding;
+        counter(node: &str) -> Option<Counted>;
+        replace_counter(node: &str, found: u64, new: &Counter) -> WriteOutcome;
+    }
+}
+
+impl Browse for AnyStore {
+    delegate! { Objects | Postgres:
         session(session: &SessionId) -> Option<SessionDocument>;
         context(session: &SessionId) -> Option<ContextDocument>;
         record(session: &SessionId) -> Option<RecordDocument>;
-        browse(session: &SessionId, first: Seq, last: Seq) -> Vec<Line>;
+        events(session: &SessionId, first: Seq, last: Seq) -> Vec<Line>;
         sessions(after: Option<&str>) -> Listed;
         bounds(session: &SessionId) -> Option<(Seq, Seq)>;
-        holding(life: &NumberedLife) -> Holding;
-        counter(node: &str) -> Option<Counted>;
-        replace_counter(node: &str, found: u64, new: &Counter) -> bool;
+    }
+}
+
+impl Administer for AnyStore {
+    delegate! { Objects | Postgres:
+        describe() -> (Layout, Capabilities);
+        discover_conditions() -> ();
+        verify(session: &SessionId) -> Vec<String>;
+        repack(session: &SessionId) -> u64;
+        finish_repacking() -> Repacking;
     }
 }

@@ -92,7 +92,7 @@ impl Archiver {
             identity_age_max = S3_IDENTITY_AGE_MAX;
         }
         let place = settings.adapter.to_string();
-        let board = Arc::new(StatusBoard::new(settings.adapter.name(), place, cluster, directory));
+        let board = Arc::new(StatusBoard::new(place, cluster, directory));
         let interval = Duration::from_millis(settings.flush_interval_ms);
         let settings = WorkerSettings {
             wants_packed: settings.layout == Some(ArchiveLayout::Packed),

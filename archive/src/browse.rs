@@ -17,9 +17,9 @@ use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::life::Life;
 use model::reconcile::KnownSession;
 use objects::archiver::Threads;
-use objects::formats::{ContextDocument, DeletionMark, RedactionMark};
+use objects::formats::{ContextDocument, DeletionTombstone, RedactionTombstone};
 use objects::ownership::Holder;
-use objects::store::{ArchiveResult, Layout, Store};
+use objects::store::{ArchiveResult, Capabilities, Layout, Repacking, Store};
 pub use reader::Reader;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -30,7 +30,8 @@ use crate::retry::User;
 
 /// A client of an archive of any layout. Its methods block, and fail if the archive cannot be read
 /// or its data is damaged. The requests of several threads are in flight together. Sessions with a
-/// deletion mark do not exist for it, and it applies redaction marks to all that it reads.
+/// deletion tombstone do not exist for it, and it applies redaction tombstones to all that it
+/// reads.
 #[derive(Debug)]
 pub struct Browser {
     /// Holds at most one call for each thread.
@@ -91,7 +92,7 @@ pub struct Repacked {
 /// A session that the layout `v1` or PostgreSQL could not store, because another one has its id.
 #[derive(Debug)]
 pub struct Refused {
-    pub life: Life,
+    pub incarnation: Life,
     stored_created_at: Micros,
 }
 
@@ -101,7 +102,7 @@ impl fmt::Display for Refused {
             f,
             "two clusters have used the id {}: the archive holds the session that was created at \
              {}, and has refused the one that was created at {}",
-            self.life.session, self.stored_created_at, self.life.created_at
+            self.incarnation.session, self.stored_created_at, self.incarnation.created_at
         )
     }
 }
@@ -116,23 +117,28 @@ impl Browser {
     }
 
     /// The archive's id; `None` if no server of this version has written to it.
-    pub fn id(&self) -> Result<Option<ArchiveId>, String> {
+    pub fn id(&self) -> ArchiveResult<Option<ArchiveId>> {
         self.wait(async |reader| reader.store.id().await)
     }
 
-    pub fn layout(&self) -> Result<Layout, String> {
-        self.wait(async |reader| reader.present_layout().await)
+    /// For operators. Decisions follow from [`Browser::capabilities`].
+    pub fn layout(&self) -> ArchiveResult<Layout> {
+        self.wait(async |reader| reader.describe().await).map(|(layout, _)| layout)
+    }
+
+    pub fn capabilities(&self) -> ArchiveResult<Capabilities> {
+        self.wait(async |reader| reader.describe().await).map(|(_, capabilities)| capabilities)
     }
 
     /// What makes the archive's database unfit for it, if it has one. Fails within seconds if that
     /// is unreachable.
-    pub fn database_fault(&self) -> Result<Option<DatabaseFault>, String> {
+    pub fn database_fault(&self) -> ArchiveResult<Option<DatabaseFault>> {
         self.wait(async |reader| inspection::database_fault(&reader.store).await)
     }
 
     /// What would keep a server with these settings from working, or harm another program. In an
     /// S3 store, it writes an object and deletes it again.
-    pub fn warning(&self) -> Result<Option<String>, String> {
+    pub fn warning(&self) -> ArchiveResult<Option<String>> {
         match self.database_fault()? {
             Some(fault) => Ok(Some(fault.into_text())),
             None => self.wait(async |reader| Ok(inspection::try_keys(&reader.store).await)),
@@ -140,135 +146,138 @@ impl Browser {
     }
 
     /// A page of sessions. The first page has `after: None`. A page may be empty.
-    pub fn sessions(&self, after: Option<&str>) -> Result<Sessions, String> {
+    pub fn sessions(&self, after: Option<&str>) -> ArchiveResult<Sessions> {
         let Attachments { sessions, damaged, next } = self.attachments(after)?;
         let rows = sessions.into_iter().map(|it| SessionRow { last_seq: Seq(0), ..it.row });
         Ok(Sessions { rows: rows.collect(), damaged, next })
     }
 
-    pub fn attachments(&self, after: Option<&str>) -> Result<Attachments, String> {
+    pub fn attachments(&self, after: Option<&str>) -> ArchiveResult<Attachments> {
         let after = after.map(str::to_owned);
         self.wait(async move |reader| reader.page(after.as_deref()).await)
     }
 
     /// The session that has an id in the archive. Events that were read before this call belong to
-    /// that life.
-    pub fn session(&self, session: &SessionId) -> Result<Option<SessionRow>, String> {
+    /// that incarnation.
+    pub fn session(&self, session: &SessionId) -> ArchiveResult<Option<SessionRow>> {
         self.about(session, async |reader, id| Ok(reader.row(id).await?.map(|(row, _)| row)))
     }
 
-    pub fn attachment(&self, session: &SessionId) -> Result<Option<Attachment>, String> {
+    pub fn attachment(&self, session: &SessionId) -> ArchiveResult<Option<Attachment>> {
         self.about(session, async |reader, id| reader.attachment(id).await)
     }
 
-    pub fn known_session(&self, session: &SessionId) -> Result<Option<KnownSession>, String> {
+    pub fn known_session(&self, session: &SessionId) -> ArchiveResult<Option<KnownSession>> {
         self.about(session, async |reader, id| reader.known_session(id).await)
     }
 
     /// The last event of one incarnation; 0 if the archive has none.
-    pub fn last_seq(&self, life: &Life) -> Result<Seq, String> {
-        let found = self.known_session(&life.session)?;
-        Ok(found.filter(|it| it.created_at == life.created_at).map_or(Seq(0), |it| it.last_seq))
+    pub fn last_seq(&self, incarnation: &Life) -> ArchiveResult<Seq> {
+        let found = self.known_session(&incarnation.session)?;
+        Ok(found
+            .filter(|it| it.created_at == incarnation.created_at)
+            .map_or(Seq(0), |it| it.last_seq))
     }
 
     /// The state of a context or a conversation without its messages. `None` for other sessions,
     /// and for those that only earlier versions have written.
-    pub fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, String> {
+    pub fn context(&self, session: &SessionId) -> ArchiveResult<Option<ContextDocument>> {
         self.about(session, async |reader, id| reader.context(id).await)
     }
 
     /// The newest record of a session, and its last event. In the layout `v1` and in PostgreSQL the
     /// archive may end before that event, or after it.
-    pub fn record(&self, session: &SessionId) -> Result<Option<Record>, String> {
+    pub fn record(&self, session: &SessionId) -> ArchiveResult<Option<Record>> {
         self.about(session, async |reader, id| reader.record(id).await)
     }
 
     /// The first and the last event of a session; `None` if it has none.
-    pub fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, String> {
+    pub fn bounds(&self, session: &SessionId) -> ArchiveResult<Option<(Seq, Seq)>> {
         self.about(session, async |reader, id| reader.bounds(id).await)
     }
 
     /// Some events from `first` on, at most up to the end of the 256 that it belongs to.
-    pub fn events(&self, session: &SessionId, first: Seq) -> Result<Vec<Event>, String> {
+    pub fn events(&self, session: &SessionId, first: Seq) -> ArchiveResult<Vec<Event>> {
         self.about(session, async move |reader, id| reader.events(id, first).await)
     }
 
     /// The faults of a session that reading its events does not show.
-    pub fn verify(&self, session: &SessionId) -> Result<Vec<String>, String> {
+    pub fn verify(&self, session: &SessionId) -> ArchiveResult<Vec<String>> {
         self.about(session, async |reader, id| reader.verify(id).await)
     }
 
-    /// The deletion marks of all lives of an id.
-    pub fn deletions(&self, session: &SessionId) -> Result<Vec<DeletionMark>, String> {
+    /// The deletion tombstones of all incarnations of an id.
+    pub fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionTombstone>> {
         self.about(session, async |reader, id| reader.store.deletions(id).await)
     }
 
-    pub fn all_deletions(&self) -> Result<Vec<DeletionMark>, String> {
+    pub fn all_deletions(&self) -> ArchiveResult<Vec<DeletionTombstone>> {
         self.wait(async |reader| reader.all_deletions().await)
     }
 
-    pub fn all_redactions(&self) -> Result<Vec<RedactionMark>, String> {
+    pub fn all_redactions(&self) -> ArchiveResult<Vec<RedactionTombstone>> {
         self.wait(async |reader| reader.all_redactions().await)
     }
 
     /// Converts a page of sessions from the layout `v1`. It writes.
-    pub fn repack(&self, after: Option<&str>) -> Result<Repacked, String> {
+    pub fn repack(&self, after: Option<&str>) -> ArchiveResult<Repacked> {
         let after = after.map(str::to_owned);
         self.wait(async move |reader| upkeep::repack(reader, after.as_deref()).await)
     }
 
     /// Records that no session of `v1` is left, if that is so. Returns whether it is.
-    pub fn finish_repacking(&self) -> Result<bool, String> {
-        self.wait(async |reader| upkeep::finish_repacking(reader).await)
+    pub fn finish_repacking(&self) -> ArchiveResult<bool> {
+        self.wait(async |reader| Ok(upkeep::finish_repacking(reader).await? == Repacking::Finished))
     }
 
     /// Makes a cluster the owner, although the present owner may still run.
-    pub fn give_to(&self, cluster: u64, holder: Option<Holder>) -> Result<(), String> {
+    pub fn give_to(&self, cluster: u64, holder: Option<Holder>) -> ArchiveResult<()> {
         self.wait(async move |reader| upkeep::give_to(reader, cluster, holder).await)
     }
 
     /// Ignores the other sessions of an id from now on. It must precede all reads of that id.
     /// Returns the session, if the archive has it.
-    pub fn choose(&self, life: &Life) -> Result<Option<NumberedLife>, String> {
-        let created_at = life.created_at;
-        self.about(&life.session, async move |reader, id| {
+    pub fn choose(&self, incarnation: &Life) -> ArchiveResult<Option<NumberedLife>> {
+        let created_at = incarnation.created_at;
+        self.about(&incarnation.session, async move |reader, id| {
             reader.catalog.chosen.set(Some(created_at));
             let row = reader.row(id).await?.filter(|(row, _)| row.created_at == created_at);
-            Ok(row.as_ref().map(reader::life))
+            Ok(row.as_ref().map(reader::incarnation))
         })
     }
 
-    pub fn refused(&self) -> Result<Vec<Refused>, String> {
+    pub fn refused(&self) -> ArchiveResult<Vec<Refused>> {
         self.wait(async |reader| reader.refused().await)
     }
 
     /// Removes a session from [`Browser::refused`]. It writes.
-    pub fn dismiss_refused(&self, life: Life) -> Result<(), String> {
-        self.wait(async move |reader| upkeep::dismiss_refused(reader, &life).await)
+    pub fn dismiss_refused(&self, incarnation: Life) -> ArchiveResult<()> {
+        self.wait(async move |reader| upkeep::dismiss_refused(reader, &incarnation).await)
     }
 
-    /// Marks a life as deleted, and erases it.
-    pub fn erase(&self, life: &NumberedLife, now: Micros) -> Result<(), String> {
-        let mark = DeletionMark { life: life.clone(), deleted_at: now, is_erasable: true };
-        self.wait(async move |reader| upkeep::erase(reader, &mark).await)
+    /// Writes the tombstone of an incarnation, and erases the incarnation.
+    pub fn erase(&self, incarnation: &NumberedLife, now: Micros) -> ArchiveResult<()> {
+        let tombstone = DeletionTombstone {
+            incarnation: incarnation.clone(),
+            deleted_at: now,
+            is_erasable: true,
+        };
+        self.wait(async move |reader| upkeep::erase(reader, &tombstone).await)
     }
 
-    /// Erases the marked lives that a lost cluster has left. `is_needed` names those whose events
-    /// the present cluster may still be copying for forks.
-    pub fn finish_deletions(
-        &self,
-        is_needed: impl Fn(&NumberedLife) -> bool,
-    ) -> Result<(), String> {
-        let mut marks = self.all_deletions()?;
-        marks.retain(|mark| !mark.is_erasable && !is_needed(&mark.life));
-        self.wait(async move |reader| upkeep::finish_deletions(reader, marks).await)
+    /// Erases the deleted incarnations that a lost cluster has left. `is_needed` names those whose
+    /// events the present cluster may still be copying for forks.
+    pub fn finish_deletions(&self, is_needed: impl Fn(&NumberedLife) -> bool) -> ArchiveResult<()> {
+        let mut tombstones = self.all_deletions()?;
+        tombstones.retain(|tombstone| !tombstone.is_erasable && !is_needed(&tombstone.incarnation));
+        self.wait(async move |reader| upkeep::finish_deletions(reader, tombstones).await)
     }
 
     fn about<T: Send + 'static>(
         &self,
         session: &SessionId,
         work: impl AsyncFnOnce(&Reader, &SessionId) -> ArchiveResult<T> + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> ArchiveResult<T> {
         let session = session.clone();
         self.wait(async move |reader| work(reader, &session).await)
     }
@@ -276,9 +285,9 @@ impl Browser {
     fn wait<T: Send + 'static>(
         &self,
         work: impl AsyncFnOnce(&Reader) -> ArchiveResult<T> + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> ArchiveResult<T> {
         let (call, result) = calls::new(work);
         assert!(self.calls.send(call).is_ok(), "the thread lives as long as the browser");
-        result.blocking_recv().expect("a panic ends the process").map_err(|error| error.to_string())
+        result.blocking_recv().expect("a panic ends the process")
     }
 }

@@ -22,16 +22,16 @@ pub use archiver::{ArchivedRestrictions, Archiver, Worker};
 pub use browse::{Attachment, Attachments, Browser, Packed, Reader, Refused, Repacked, Sessions};
 pub use clock::SystemClock;
 pub use objects::archiver::{
-    Clock, Node, Stall, Status, StatusBoard, Threads, Writer, reconcile, tasks,
+    Clock, Liveness, Node, Stall, Status, StatusBoard, Threads, Writer, reconcile, tasks,
 };
 pub use objects::formats::keys::object_start;
 pub use objects::formats::{
-    ContextDocument, DeletionMark, Line, Members, Origin, Recognized, RecordDocument,
-    RedactionMark, Redactions, StateDocument,
+    ContextDocument, DeletionTombstone, Line, Members, Origin, Recognized, RecordDocument,
+    RedactionTombstone, Redactions, StateDocument,
 };
 pub use objects::ownership::{ArchiveSet, Holder, NodeDirectory, Ownership};
 pub use objects::packed;
-pub use objects::store::{ArchiveError, ArchiveResult, Layout};
+pub use objects::store::{ArchiveError, ArchiveResult, Capabilities, Conflict, Layout};
 pub use postgres::DatabaseFault;
 pub use s3::check_s3_addresses;
 

@@ -4,7 +4,7 @@
 //!
 //! All statements are unnamed, because a pooler may run each of them on another connection. Each
 //! write is one statement that checks the session's row itself. So a node that hangs holds no lock,
-//! and changes nothing of a deleted or a later life when it wakes up.
+//! and changes nothing of a deleted or a later incarnation when it wakes up.
 
 mod batcher;
 mod batches;
@@ -35,12 +35,15 @@ use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::archiver::Threads;
 use objects::formats::{
-    ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument, RedactionMark,
-    Redactions, SessionDocument,
+    ContextDocument, DeletionTombstone, Line, OwnerNote, RecordDocument, RedactionTombstone,
+    Redactions, SessionDocument, TombstonePage,
 };
 use objects::locked::Locked;
 use objects::store::evidence::{Counted, Counter, Holding, Remains};
-use objects::store::{ArchiveError, ArchiveResult, Identity, Layout, Listed, Store, Stored};
+use objects::store::{
+    Administer, ArchiveError, ArchiveResult, Browse, Capabilities, Conflict, Identity, Layout,
+    Listed, Repacking, Store, Stored, WriteOutcome, WriteUnit,
+};
 use pool::Pool;
 use schema::Schema;
 use sessions::DocumentColumn;
@@ -49,12 +52,16 @@ use tokio_postgres::types::Type;
 
 use crate::retry::User;
 
+const CAPABILITIES: Capabilities =
+    Capabilities { write_unit: WriteUnit::Event, has_conditional_writes: true, stores_by_id: true };
+/// What operators see in the place of a layout.
+const LAYOUT: Layout = Layout::V1;
 /// Rows in one page of a list.
 const PAGE_ROWS: u16 = 1_000;
 /// Attempts of a write that conflicts with other writers.
 const TRIES: usize = 4;
-/// The archive holds another life of the id, or this life was deleted.
-const OTHER_LIFE: ArchiveError = ArchiveError::Conflict(Seq(0));
+/// The archive holds another incarnation of the id, or this incarnation was deleted.
+const OTHER_INCARNATION: ArchiveError = ArchiveError::Conflict(Conflict::Incarnation);
 
 /// An archive in a database.
 #[derive(Debug)]
@@ -183,7 +190,7 @@ impl Store for Postgres {
             self.defect.set(catalog.wrong_encoding().map(DatabaseFault::into_text));
             self.advised.set(schema);
         }
-        Ok(Identity { id, conditional: true, layout: Layout::V1 })
+        Ok(Identity { id, layout: LAYOUT, capabilities: CAPABILITIES })
     }
 
     async fn remains(&self) -> ArchiveResult<Remains> {
@@ -206,21 +213,21 @@ impl Store for Postgres {
 
     async fn write(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
     ) -> ArchiveResult<Stored> {
-        let inserted = self.insert_events(life, row, lines).await?;
+        let inserted = self.insert_events(incarnation, row, lines).await?;
         Ok(Stored { last: lines[lines.len() - 1].seq, inserted })
     }
 
     async fn write_session(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
         context: Option<&ContextState>,
     ) -> ArchiveResult<()> {
-        self.upsert_session(life, row).await?;
+        self.upsert_session(incarnation, row).await?;
         let Some(state) = context else { return Ok(()) };
         if !self.schema().await?.has_contexts {
             if !self.lacks_contexts.swap(true, Ordering::Relaxed) {
@@ -233,36 +240,40 @@ impl Store for Postgres {
         }
         let document = ContextDocument::new(row, state).map_err(ArchiveError::BadData)?;
         let replaces = |there: &str| document.replaces(&parse_context(&row.id, there)?);
-        self.update_document(life, DocumentColumn::Context, &document.json(), replaces).await
+        self.update_document(incarnation, DocumentColumn::Context, &document.json(), replaces).await
     }
 
     async fn write_record(&self, record: &RecordDocument) -> ArchiveResult<()> {
-        if !self.schema().await?.has_lives {
+        if !self.schema().await?.has_incarnations {
             return Ok(());
         }
         // A damaged record is replaced.
         let replaces = |there: &str| {
             let there = RecordDocument::parse(there.as_bytes());
-            Ok(!there.is_ok_and(|there| there.is_of(&record.life) && record.is_older_than(&there)))
+            Ok(!there.is_ok_and(|there| {
+                there.is_of(&record.incarnation) && record.is_older_than(&there)
+            }))
         };
-        self.update_document(&record.life, DocumentColumn::Record, &record.json(), replaces).await
+        self.update_document(&record.incarnation, DocumentColumn::Record, &record.json(), replaces)
+            .await
     }
 
     async fn read(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         _stored: Option<Point>,
         first: Seq,
         last: Seq,
     ) -> ArchiveResult<Vec<Line>> {
-        let id = key(life.session());
+        let id = key(incarnation.session());
         let is_stored = async || match self.select_session(&id).await? {
-            Some(there) if there.document.is_of(life) => Ok(true),
-            Some(_) => Err(OTHER_LIFE),
+            Some(there) if there.document.is_of(incarnation) => Ok(true),
+            Some(_) => Err(OTHER_INCARNATION),
             None => Ok(false),
         };
         // The session's row is written before its events and deleted after them, but a restore can
-        // bring it back. So only a read between two checks of it has no lines of a later life.
+        // bring it back. So only a read between two checks of it has no lines of a later
+        // incarnation.
         if !is_stored().await? {
             return Ok(Vec::new());
         }
@@ -270,36 +281,36 @@ impl Store for Postgres {
         Ok(if is_stored().await? { lines } else { Vec::new() })
     }
 
-    async fn mark_deleted(&self, mark: &DeletionMark) -> ArchiveResult<()> {
-        self.insert_mark(mark).await
+    async fn write_deletion(&self, tombstone: &DeletionTombstone) -> ArchiveResult<()> {
+        self.insert_tombstone(tombstone).await
     }
 
-    async fn is_deleted(&self, life: &NumberedLife) -> ArchiveResult<bool> {
-        self.has_erasable_mark(life).await
+    async fn is_deleted(&self, incarnation: &NumberedLife) -> ArchiveResult<bool> {
+        self.has_erasable_tombstone(incarnation).await
     }
 
-    async fn erase(&self, life: &NumberedLife) -> ArchiveResult<()> {
-        self.delete_life(life).await
+    async fn erase(&self, incarnation: &NumberedLife) -> ArchiveResult<()> {
+        self.delete_incarnation(incarnation).await
     }
 
     async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>> {
         self.sweep_page(now, after).await
     }
 
-    async fn mark_redacted(&self, mark: &RedactionMark) -> ArchiveResult<()> {
-        self.insert_redaction(mark).await
+    async fn write_redaction(&self, tombstone: &RedactionTombstone) -> ArchiveResult<()> {
+        self.insert_redaction(tombstone).await
     }
 
     async fn replace_redacted(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         redactions: &Redactions,
     ) -> ArchiveResult<()> {
-        self.replace_rows(life, redactions).await
+        self.replace_rows(incarnation, redactions).await
     }
 
     async fn replace_owner(&self, found: Option<OwnerNote>, note: OwnerNote) -> ArchiveResult<()> {
-        if !self.schema().await?.has_lives {
+        if !self.schema().await?.has_incarnations {
             return Ok(());
         }
         let rows = self.pool.query("select owner_json from starcite_archive", &[]).await?;
@@ -313,7 +324,7 @@ impl Store for Postgres {
     }
 
     async fn owner(&self) -> ArchiveResult<Option<OwnerNote>> {
-        if !self.schema().await?.has_lives {
+        if !self.schema().await?.has_incarnations {
             return Ok(None);
         }
         let rows = self.pool.query("select owner_json from starcite_archive", &[]).await?;
@@ -328,27 +339,52 @@ impl Store for Postgres {
         if schema.has_id { schema::id(&self.pool).await } else { Ok(None) }
     }
 
-    async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionMark>> {
-        let rows = self.select_marks("starcite_deletions", session).await?;
+    async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionTombstone>> {
+        let rows = self.select_tombstones("starcite_deletions", session).await?;
         rows.iter().map(deletions::parse).collect()
     }
 
-    async fn all_deletions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<DeletionMark>> {
-        let (rows, next) = self.select_mark_page(after).await?;
-        let marks: ArchiveResult<Vec<DeletionMark>> =
-            rows.into_iter().map(|row| row.mark).collect();
-        Ok((marks?, next))
+    async fn all_deletions(
+        &self,
+        after: Option<&str>,
+    ) -> ArchiveResult<TombstonePage<DeletionTombstone>> {
+        let (rows, next) = self.select_tombstone_page(after).await?;
+        let tombstones: ArchiveResult<Vec<DeletionTombstone>> =
+            rows.into_iter().map(|row| row.tombstone).collect();
+        Ok((tombstones?, next))
     }
 
-    async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionMark>> {
-        let rows = self.select_marks("starcite_redactions", session).await?;
+    async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionTombstone>> {
+        let rows = self.select_tombstones("starcite_redactions", session).await?;
         rows.iter().map(redactions::parse).collect()
     }
 
-    async fn all_redactions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<RedactionMark>> {
+    async fn all_redactions(
+        &self,
+        after: Option<&str>,
+    ) -> ArchiveResult<TombstonePage<RedactionTombstone>> {
         self.select_redaction_page(after).await
     }
 
+    async fn holding(&self, incarnation: &NumberedLife) -> ArchiveResult<Holding> {
+        self.select_holding(incarnation).await
+    }
+
+    async fn counter(&self, node: &str) -> ArchiveResult<Option<Counted>> {
+        self.select_counter(node).await
+    }
+
+    async fn replace_counter(
+        &self,
+        node: &str,
+        found: u64,
+        new: &Counter,
+    ) -> ArchiveResult<WriteOutcome> {
+        self.update_counter(node, found, new).await
+    }
+}
+
+impl Browse for Postgres {
     async fn session(&self, session: &SessionId) -> ArchiveResult<Option<SessionDocument>> {
         if !self.schema().await?.has_sessions {
             return Ok(None);
@@ -367,7 +403,7 @@ impl Store for Postgres {
         Ok(record.transpose()?.filter(|it| !it.record.is_empty()))
     }
 
-    async fn browse(&self, session: &SessionId, first: Seq, last: Seq) -> ArchiveResult<Vec<Line>> {
+    async fn events(&self, session: &SessionId, first: Seq, last: Seq) -> ArchiveResult<Vec<Line>> {
         self.select_events(&key(session), first, last).await
     }
 
@@ -378,16 +414,27 @@ impl Store for Postgres {
     async fn bounds(&self, session: &SessionId) -> ArchiveResult<Option<(Seq, Seq)>> {
         self.select_bounds(&key(session)).await
     }
+}
 
-    async fn holding(&self, life: &NumberedLife) -> ArchiveResult<Holding> {
-        self.select_holding(life).await
+impl Administer for Postgres {
+    async fn describe(&self) -> ArchiveResult<(Layout, Capabilities)> {
+        Ok((LAYOUT, CAPABILITIES))
     }
 
-    async fn counter(&self, node: &str) -> ArchiveResult<Option<Counted>> {
-        self.select_counter(node).await
+    async fn discover_conditions(&self) -> ArchiveResult<()> {
+        Ok(())
     }
 
-    async fn replace_counter(&self, node: &str, found: u64, new: &Counter) -> ArchiveResult<bool> {
-        self.update_counter(node, found, new).await
+    /// Only the record has a checksum.
+    async fn verify(&self, session: &SessionId) -> ArchiveResult<Vec<String>> {
+        self.record(session).await.map(|_| Vec::new())
+    }
+
+    async fn repack(&self, _session: &SessionId) -> ArchiveResult<u64> {
+        Err(ArchiveError::Permanent("a database has no packs".to_owned()))
+    }
+
+    async fn finish_repacking(&self) -> ArchiveResult<Repacking> {
+        Ok(Repacking::Unfinished)
     }
 }

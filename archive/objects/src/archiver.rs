@@ -43,4 +43,4 @@ pub use progress::{Progress, Stall};
 pub use status::{Status, StatusBoard};
 pub use threads::Threads;
 pub use worker::{Worker, WorkerSettings};
-pub use writer::Writer;
+pub use writer::{Liveness, Writer};

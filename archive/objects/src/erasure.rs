@@ -1,4 +1,4 @@
-//! The order in which marks are written and text is removed, in every kind of archive.
+//! The order in which tombstones are written and text is removed, in every kind of archive.
 
 pub mod deletion_steps;
 pub mod redaction_steps;

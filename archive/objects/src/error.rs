@@ -10,9 +10,8 @@ pub type ArchiveResult<T> = Result<T, ArchiveError>;
 /// for the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ArchiveError {
-    /// Another event is stored at this seq; 0 for another session of the same id. No event of the
-    /// session may be marked as archived or evicted.
-    Conflict(Seq),
+    /// The session's watermark must not advance, and none of its events may be evicted.
+    Conflict(Conflict),
     /// A retry may succeed.
     Transient(String),
     /// The store throttles one object, since it was written too often. Others may be written.
@@ -39,6 +38,15 @@ pub enum ArchiveError {
     ReadTimeout,
 }
 
+/// What the archive holds in the place of a session's data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Conflict {
+    /// Another event is stored at this seq.
+    Event(Seq),
+    /// Another incarnation has the id, or this one has an erasable tombstone.
+    Incarnation,
+}
+
 impl ArchiveError {
     pub(crate) fn damaged(key: &str, why: &str) -> ArchiveError {
         ArchiveError::BadData(format!("object {key} is damaged: {why}"))
@@ -50,11 +58,22 @@ impl ArchiveError {
     }
 }
 
+/// Commands collect the failures of single sessions as texts for their reports.
+impl From<ArchiveError> for String {
+    fn from(error: ArchiveError) -> String {
+        error.to_string()
+    }
+}
+
 impl fmt::Display for ArchiveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Conflict(Seq(0)) => f.write_str("the archive holds another session with this id"),
-            Self::Conflict(seq) => write!(f, "another event is stored at seq {seq}"),
+            Self::Conflict(Conflict::Incarnation) => {
+                f.write_str("the archive holds another session with this id")
+            }
+            Self::Conflict(Conflict::Event(seq)) => {
+                write!(f, "another event is stored at seq {seq}")
+            }
             Self::Transient(text)
             | Self::Throttled(text)
             | Self::Permanent(text)

@@ -19,7 +19,7 @@ use model::ids::{ArchiveId, Micros};
 use crate::error::{ArchiveError, ArchiveResult};
 pub use crate::formats::Holder;
 use crate::formats::{CHECK_MAX, OwnerNote, Seat};
-use crate::store::Store;
+use crate::store::{Store, WriteOutcome};
 
 /// The data directory of a node.
 #[derive(Debug, Clone)]
@@ -279,7 +279,6 @@ impl Claimant<'_> {
 }
 
 /// Gives the archive to a cluster and a seat to its holder, whether their owners run or not.
-/// Returns false if another write came first.
 ///
 /// # Errors
 /// If the store is unavailable.
@@ -287,7 +286,7 @@ pub async fn give_to(
     store: &impl Store,
     cluster: u64,
     holder: Option<Holder>,
-) -> ArchiveResult<bool> {
+) -> ArchiveResult<WriteOutcome> {
     let check_ms = u64::try_from(CHECK_MAX.as_millis()).expect("it is some seconds");
     let found = store.owner().await.ok().flatten();
     let note = found.clone().unwrap_or_default().given_to(cluster, holder);
@@ -295,7 +294,9 @@ pub async fn give_to(
         Ok(()) | Err(ArchiveError::Throttled(_)) => {}
         Err(error) => return Err(error),
     }
-    Ok(store.owner().await?.is_none_or(|note| note.clone().given_to(cluster, holder) == note))
+    let is_given =
+        store.owner().await?.is_none_or(|note| note.clone().given_to(cluster, holder) == note);
+    Ok(if is_given { WriteOutcome::Written } else { WriteOutcome::Refused })
 }
 
 /// Changes what the note says beside the owner. `change` must be idempotent.

@@ -1,6 +1,12 @@
-//! The interface of every kind of archive.
+//! The interface of every kind of archive. A node writes, reads and erases through [`Store`], and
+//! decides by its [`Capabilities`]. [`Browse`] reads by id, and [`Administer`] is for commands.
 
+mod administer;
+mod browse;
+mod capabilities;
 pub mod evidence;
+
+use std::ops::RangeInclusive;
 
 use model::api::SessionRow;
 use model::archived::Point;
@@ -8,15 +14,18 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 
-pub use crate::error::{ArchiveError, ArchiveResult};
+pub use crate::error::{ArchiveError, ArchiveResult, Conflict};
 use crate::formats::{
-    ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument, RedactionMark,
-    Redactions, SessionDocument,
+    DeletionTombstone, Line, OwnerNote, RecordDocument, RedactionTombstone, Redactions,
+    TombstonePage, keys,
 };
 use crate::store::evidence::{Counted, Counter, Holding, Remains};
+pub use administer::{Administer, Repacking};
+pub use browse::{Browse, Listed};
+pub use capabilities::{Capabilities, WriteUnit};
 
-/// An archive. All operations are idempotent. An archive tells lives apart by `created_at` and
-/// `generation`, and does not store their `number`.
+/// An archive. All operations are idempotent. An archive tells incarnations apart by `created_at`
+/// and `generation`, and does not store their `number`.
 #[expect(async_fn_in_trait, reason = "a future stays on the thread that created it")]
 pub trait Store {
     /// Returns the identity of the archive. Cheap if it is still the known one. A missing identity
@@ -31,11 +40,11 @@ pub trait Store {
     /// Stores events: at least one, in order, without a gap.
     ///
     /// # Errors
-    /// [`ArchiveError::Conflict`] at seq 0 if the archive holds another life of the id, or an
-    /// erasable mark of this life, here and in the next two methods.
+    /// [`Conflict::Incarnation`] if the archive holds another incarnation of the id, or an
+    /// erasable tombstone of this incarnation, here and in the next two methods.
     async fn write(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
     ) -> ArchiveResult<Stored>;
@@ -44,7 +53,7 @@ pub trait Store {
     /// A context or a conversation also has a `context`.
     async fn write_session(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
         context: Option<&ContextState>,
     ) -> ArchiveResult<()>;
@@ -57,41 +66,53 @@ pub trait Store {
     /// is the end of the session's history in the layout `packed`.
     ///
     /// # Errors
-    /// [`ArchiveError::Conflict`] if the archive holds another life of the id, and
+    /// [`Conflict::Incarnation`] if the archive holds another incarnation of the id, and
     /// [`ArchiveError::BadData`] if an event does not match its checksum.
     async fn read(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         stored: Option<Point>,
         first: Seq,
         last: Seq,
     ) -> ArchiveResult<Vec<Line>>;
 
-    /// Stores a deletion mark. One that is not erasable never replaces one that is.
-    async fn mark_deleted(&self, mark: &DeletionMark) -> ArchiveResult<()>;
-
-    /// Whether a life has an erasable mark.
-    async fn is_deleted(&self, life: &NumberedLife) -> ArchiveResult<bool>;
-
-    /// Whether a life has no mark and only one history, so that the archive will keep it.
-    async fn is_undisputed(&self, life: &NumberedLife) -> ArchiveResult<bool> {
-        Ok(!self.is_deleted(life).await?)
+    /// The ranges for [`Store::read`] that get each of these events with the fewest requests.
+    async fn split_read(
+        &self,
+        _incarnation: &NumberedLife,
+        _stored: Option<Point>,
+        seqs: RangeInclusive<Seq>,
+    ) -> ArchiveResult<Vec<RangeInclusive<Seq>>> {
+        Ok(keys::split_read(seqs, keys::object_end))
     }
 
-    /// Deletes all that is stored of a life, but its mark. Another life of the id is left alone.
-    async fn erase(&self, life: &NumberedLife) -> ArchiveResult<()>;
+    /// Stores a deletion tombstone. One that is not erasable never replaces one that is.
+    async fn write_deletion(&self, tombstone: &DeletionTombstone) -> ArchiveResult<()>;
 
-    /// Erases what late writers have left of the lives of a page of erasable marks, and drops the
-    /// outdated marks. Returns where the next page begins; `None` after the last.
+    /// Whether an incarnation has an erasable tombstone.
+    async fn is_deleted(&self, incarnation: &NumberedLife) -> ArchiveResult<bool>;
+
+    /// Whether an incarnation has no tombstone and only one history, so that the archive will keep
+    /// it.
+    async fn is_undisputed(&self, incarnation: &NumberedLife) -> ArchiveResult<bool> {
+        Ok(!self.is_deleted(incarnation).await?)
+    }
+
+    /// Deletes all that is stored of an incarnation, but its tombstone. Another incarnation of the
+    /// id is left alone.
+    async fn erase(&self, incarnation: &NumberedLife) -> ArchiveResult<()>;
+
+    /// Erases what late writers have left of the incarnations of a page of erasable tombstones, and
+    /// drops the outdated tombstones. Returns where the next page begins; `None` after the last.
     async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>>;
 
-    async fn mark_redacted(&self, mark: &RedactionMark) -> ArchiveResult<()>;
+    async fn write_redaction(&self, tombstone: &RedactionTombstone) -> ArchiveResult<()>;
 
-    /// Replaces the events of redactions that have marks, and drops what earlier states of the life
-    /// know of them. Packs stay as they are.
+    /// Replaces the events of redactions that have tombstones, and drops what earlier states of the
+    /// incarnation know of them. Packs stay as they are.
     async fn replace_redacted(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         redactions: &Redactions,
     ) -> ArchiveResult<()>;
 
@@ -106,49 +127,41 @@ pub trait Store {
     /// The archive's id, if it has one.
     async fn id(&self) -> ArchiveResult<Option<ArchiveId>>;
 
-    /// The deletion marks of all lives of an id.
-    async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionMark>>;
+    /// The deletion tombstones of all incarnations of an id.
+    async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionTombstone>>;
 
-    async fn all_deletions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<DeletionMark>>;
+    async fn all_deletions(
+        &self,
+        after: Option<&str>,
+    ) -> ArchiveResult<TombstonePage<DeletionTombstone>>;
 
-    /// The redaction marks of all lives of an id.
-    async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionMark>>;
+    /// The redaction tombstones of all incarnations of an id.
+    async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionTombstone>>;
 
-    /// The marks are in the order of their lives.
-    async fn all_redactions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<RedactionMark>>;
+    /// The tombstones are in the order of their incarnations.
+    async fn all_redactions(
+        &self,
+        after: Option<&str>,
+    ) -> ArchiveResult<TombstonePage<RedactionTombstone>>;
 
-    /// The current state of the session that has an id in the archive. This method and the
-    /// following ones do not look at marks, nor at the layout `packed`.
-    async fn session(&self, session: &SessionId) -> ArchiveResult<Option<SessionDocument>>;
-
-    /// The state of a context or a conversation without its messages. `None` for other sessions,
-    /// and for those that only earlier versions have written.
-    async fn context(&self, session: &SessionId) -> ArchiveResult<Option<ContextDocument>>;
-
-    /// The newest record that has an id in the archive.
-    async fn record(&self, session: &SessionId) -> ArchiveResult<Option<RecordDocument>>;
-
-    /// Like [`Store::read`], but for whichever life the archive holds. It is for commands that show
-    /// an archive; a server never calls it.
-    async fn browse(&self, session: &SessionId, first: Seq, last: Seq) -> ArchiveResult<Vec<Line>>;
-
-    async fn sessions(&self, after: Option<&str>) -> ArchiveResult<Listed>;
-
-    /// The seqs of a session's first and last event.
-    async fn bounds(&self, session: &SessionId) -> ArchiveResult<Option<(Seq, Seq)>>;
-
-    /// What the archive holds of a life in any layout. Later writes rely on nothing that was cached
-    /// of the life.
-    async fn holding(&self, life: &NumberedLife) -> ArchiveResult<Holding>;
+    /// What the archive holds of an incarnation in any layout. Later writes rely on nothing that
+    /// was cached of the incarnation.
+    async fn holding(&self, incarnation: &NumberedLife) -> ArchiveResult<Holding>;
 
     /// A node's counter; `None` if the store has no place for counters.
     async fn counter(&self, node: &str) -> ArchiveResult<Option<Counted>>;
 
-    /// Replaces a node's counter if its count is still `found`, and returns whether it was.
-    async fn replace_counter(&self, node: &str, found: u64, new: &Counter) -> ArchiveResult<bool>;
+    /// Replaces a node's counter if its count is still `found`.
+    async fn replace_counter(
+        &self,
+        node: &str,
+        found: u64,
+        new: &Counter,
+    ) -> ArchiveResult<WriteOutcome>;
 }
 
-/// How a bucket or a directory holds sessions. PostgreSQL counts as `V1`.
+/// How a bucket or a directory holds sessions. Outside a store it is only a name for operators,
+/// who see `v1` for PostgreSQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Layout {
     V1,
@@ -165,34 +178,38 @@ impl Layout {
             Layout::Packed => "packed",
         }
     }
+
+    /// What a bucket with this layout can do.
+    pub(crate) fn capabilities(self, has_conditional_writes: bool) -> Capabilities {
+        let (write_unit, stores_by_id) = match self {
+            Layout::V1 => (WriteUnit::Object, true),
+            Layout::Mixed => (WriteUnit::Part, true),
+            Layout::Packed => (WriteUnit::Part, false),
+        };
+        Capabilities { write_unit, has_conditional_writes, stores_by_id }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identity {
     pub id: ArchiveId,
-    /// Whether it supports conditional writes: of several writers that create one object, exactly
-    /// one succeeds.
-    pub conditional: bool,
     pub layout: Layout,
+    pub capabilities: Capabilities,
 }
 
-/// The result of a write.
+/// How a write has ended that depends on what the archive holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriteOutcome {
+    Written,
+    /// The archive has not taken the write, usually because another writer came first.
+    Refused,
+}
+
+/// The result of a write of events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stored {
     /// All events up to this one are stored, with the same content.
     pub last: Seq,
     /// How many events were new.
     pub inserted: usize,
-}
-
-/// A page of sessions.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Listed {
-    /// The sessions with their generations, in the archive's own order. Their `last_seq` is 0: see
-    /// [`Store::bounds`].
-    pub rows: Vec<(SessionRow, u64)>,
-    /// Descriptions of unreadable data.
-    pub damaged: Vec<String>,
-    /// Where the next page begins; `None` after the last.
-    pub next: Option<String>,
 }

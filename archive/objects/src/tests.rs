@@ -20,6 +20,7 @@ mod packed;
 mod packing;
 mod progress;
 mod redactions;
+mod repair_plans;
 mod rollback;
 mod trust;
 mod windows;

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use objects::archiver::Backend;
 use objects::bucket::{Bucket, Only};
 use objects::formats::keys;
 use objects::store::{ArchiveError, ArchiveResult};
 use tokio::time::timeout;
 
-use crate::any_store::{AnyBucket, AnyStore};
+use crate::any_store::AnyStore;
 use crate::postgres::DatabaseFault;
 
 /// How long a look at the tables may take. Its callers go on without it.
@@ -18,13 +17,12 @@ const TABLES_TIMEOUT: Duration = Duration::from_secs(5);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) async fn database_fault(store: &AnyStore) -> ArchiveResult<Option<DatabaseFault>> {
-    let AnyStore::Postgres(database) = store else { return Ok(None) };
-    within(TABLES_TIMEOUT, database.fault()).await
+    within(TABLES_TIMEOUT, store.database_fault()).await
 }
 
 /// Writes and deletes an object in an S3 store. Returns a warning if either fails.
 pub(super) async fn try_keys(store: &AnyStore) -> Option<String> {
-    let AnyBucket::S3(bucket) = store.objects()?.bucket() else { return None };
+    let bucket = store.s3_bucket()?;
     let key = keys::probe(bucket.random());
 
     let write = bucket.put(&key, Bytes::from_static(b"{}"), &Only::Always);

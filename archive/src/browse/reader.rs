@@ -11,16 +11,21 @@ use model::api::{Event, SessionRow};
 use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
 use model::reconcile::KnownSession;
+use objects::archiver::Backend;
 use objects::formats::{
-    ContextDocument, DeletionMark, Line, MarkPage, RedactionMark, Redactions, SessionDocument, keys,
+    ContextDocument, DeletionTombstone, Line, RedactionTombstone, Redactions, SessionDocument,
+    TombstonePage, keys,
 };
-use objects::packed::catalog::{Catalog, Histories, Marked, must_follow};
+use objects::packed::PackedLayout;
+use objects::packed::catalog::{Catalog, Histories, Tombstones, must_follow};
 use objects::packed::history::History;
-use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, Store};
+use objects::store::{
+    Administer, ArchiveError, ArchiveResult, Browse, Capabilities, Layout, Listed, Store,
+};
 use tokio::sync::Mutex;
 
 use super::{Attachment, Attachments, Packed, Record, Refused};
-use crate::any_store::{AnyStore, with_objects};
+use crate::any_store::{AnyBucket, AnyStore};
 
 /// How long a listing is used again. A cluster may be writing to the archive.
 const FRESH: Duration = Duration::from_secs(1);
@@ -34,12 +39,12 @@ const IN_V1: &str = "v1:";
 #[expect(missing_debug_implementations, reason = "it holds users' events")]
 pub struct Reader {
     pub(super) store: Arc<AnyStore>,
-    layout: Cell<Option<Layout>>,
+    capabilities: Cell<Option<Capabilities>>,
     pub(super) catalog: Catalog,
     /// When the catalog was last refreshed.
     refreshed: Mutex<Option<Instant>>,
-    /// The marks of the listing that is in progress.
-    marked: RefCell<Option<Rc<Marked>>>,
+    /// The tombstones of the listing that is in progress.
+    tombstones: RefCell<Option<Rc<Tombstones>>>,
     /// Hashes of the ids that it has shown from `v1`, if packed pages follow.
     shown: RefCell<HashSet<u64>>,
     places: RefCell<VecDeque<(SessionId, Instant, Rc<SessionSource>)>>,
@@ -49,54 +54,72 @@ pub struct Reader {
 enum SessionSource {
     /// With the events of the object that was read last.
     Packed(Box<History>, RefCell<Vec<Line>>),
-    /// With the marks of the id, and the redactions of the life that it holds.
-    V1(Marked, Redactions),
-    /// The layout `v1` holds a deleted life.
+    /// With the tombstones of the id, and the redactions of the incarnation that it holds.
+    ById(Tombstones, Redactions),
+    /// A deleted incarnation is stored under the id.
     Deleted,
 }
 
 impl Reader {
     pub(crate) fn new(store: Arc<AnyStore>) -> Reader {
-        let (layout, catalog, refreshed, marked, shown, places) = Default::default();
-        Reader { store, layout, catalog, refreshed, marked, shown, places }
+        let (capabilities, catalog, refreshed, tombstones, shown, places) = Default::default();
+        Reader { store, capabilities, catalog, refreshed, tombstones, shown, places }
     }
 
-    pub(super) async fn present_layout(&self) -> ArchiveResult<Layout> {
-        let layout = with_objects!(self.store, it => it.layout().await?, else Layout::V1);
-        self.layout.set(Some(layout));
-        Ok(layout)
+    pub(super) async fn describe(&self) -> ArchiveResult<(Layout, Capabilities)> {
+        let (layout, capabilities) = self.store.describe().await?;
+        self.capabilities.set(Some(capabilities));
+        Ok((layout, capabilities))
     }
 
-    /// Whether the archive is packed. If so, the catalog has its packs.
-    async fn refresh(&self) -> ArchiveResult<bool> {
+    fn can(&self, has_capability: fn(Capabilities) -> bool) -> bool {
+        self.capabilities.get().is_some_and(has_capability)
+    }
+
+    /// The bucket with the archive's parts, if the archive took parts when it was last described.
+    fn parts(&self) -> Option<&AnyBucket> {
+        self.store.parts().filter(|_| self.can(Capabilities::takes_parts)).map(PackedLayout::bucket)
+    }
+
+    fn bucket_of_history(&self) -> &AnyBucket {
+        self.store.parts().expect("a history was read from parts").bucket()
+    }
+
+    /// Learns whether the archive takes parts. If so, the catalog has its packs afterwards.
+    async fn refresh(&self) -> ArchiveResult<()> {
         let mut refreshed = self.refreshed.lock().await;
         // A listing needs the packs from before its first page.
-        if refreshed.is_none_or(|at| FRESH <= at.elapsed()) && self.marked.borrow().is_none() {
-            let is_packed = self.layout.get().is_some_and(|layout| layout != Layout::V1);
-            if is_packed || self.present_layout().await? != Layout::V1 {
-                with_objects!(self.store, it => self.catalog.refresh(it.bucket()).await?, else ());
+        if refreshed.is_none_or(|at| FRESH <= at.elapsed()) && self.tombstones.borrow().is_none() {
+            // No archive switches back.
+            if self.parts().is_none() {
+                self.describe().await?;
+            }
+            if let Some(bucket) = self.parts() {
+                self.catalog.refresh(bucket).await?;
             }
             *refreshed = Some(Instant::now());
         }
-        Ok(self.layout.get() != Some(Layout::V1))
+        Ok(())
     }
 
-    async fn marks(&self, of: Option<&SessionId>) -> ArchiveResult<Marked> {
-        with_objects!(self.store, it => Marked::read(it.bucket(), of).await, else match of {
-            Some(session) => {
+    async fn tombstones(&self, of: Option<&SessionId>) -> ArchiveResult<Tombstones> {
+        match (self.store.parts(), of) {
+            // The names of a bucket's tombstones say enough.
+            (Some(parts), _) => Tombstones::read(parts.bucket(), of).await,
+            (None, Some(session)) => {
                 let deletions = self.store.deletions(session).await?;
-                Ok(Marked::of(&deletions, &self.store.redactions(session).await?))
+                Ok(Tombstones::of(&deletions, &self.store.redactions(session).await?))
             }
             // A list of sessions has no events and no records.
-            None => Ok(Marked::of(&self.all_deletions().await?, &[])),
-        })
+            (None, None) => Ok(Tombstones::of(&self.all_deletions().await?, &[])),
+        }
     }
 
-    pub async fn all_deletions(&self) -> ArchiveResult<Vec<DeletionMark>> {
+    pub async fn all_deletions(&self) -> ArchiveResult<Vec<DeletionTombstone>> {
         all_pages(async |after| self.store.all_deletions(after).await).await
     }
 
-    pub async fn all_redactions(&self) -> ArchiveResult<Vec<RedactionMark>> {
+    pub async fn all_redactions(&self) -> ArchiveResult<Vec<RedactionTombstone>> {
         all_pages(async |after| self.store.all_redactions(after).await).await
     }
 
@@ -105,19 +128,22 @@ impl Reader {
         if let Some((_, _, place)) = self.places.borrow().iter().find(is_it) {
             return Ok(Rc::clone(place));
         }
-        let (is_packed, marked) = (self.refresh().await?, self.marks(Some(session)).await?);
-        let history = if is_packed { self.history(&marked, session).await? } else { None };
+        self.refresh().await?;
+        // The catalog has no packs yet if the archive switches during the next request.
+        let is_packed = self.can(Capabilities::takes_parts);
+        let tombstones = self.tombstones(Some(session)).await?;
+        let history = if is_packed { self.history(&tombstones, session).await? } else { None };
         if let Some(history) = &history {
-            self.must_have_one_layout(&marked, history).await?;
+            self.must_have_one_layout(&tombstones, history).await?;
         }
         let place = Rc::new(match history {
             Some(history) => SessionSource::Packed(Box::new(history), RefCell::default()),
-            None if marked.is_empty() => SessionSource::V1(marked, Redactions::default()),
+            None if tombstones.is_empty() => SessionSource::ById(tombstones, Redactions::default()),
             None => match self.store.session(session).await?.as_ref().map(row).transpose()? {
-                Some(row) if marked.contains(&life(&row)) => SessionSource::Deleted,
+                Some(row) if tombstones.contains(&incarnation(&row)) => SessionSource::Deleted,
                 row => {
-                    let redactions = row.map(|row| marked.redactions(&life(&row)));
-                    SessionSource::V1(marked, redactions.unwrap_or_default())
+                    let redactions = row.map(|row| tombstones.redactions(&incarnation(&row)));
+                    SessionSource::ById(tombstones, redactions.unwrap_or_default())
                 }
             },
         });
@@ -129,26 +155,29 @@ impl Reader {
 
     async fn history(
         &self,
-        marked: &Marked,
+        tombstones: &Tombstones,
         session: &SessionId,
     ) -> ArchiveResult<Option<History>> {
-        let catalog = &self.catalog;
-        let found = with_objects!(self.store, it => catalog.session(it.bucket(), marked, session).await?, else None);
-        match found {
+        let Some(bucket) = self.parts() else { return Ok(None) };
+        match self.catalog.session(bucket, tombstones, session).await? {
             Some(history) if self.is_longer_in_v1(&history).await? => Ok(None),
             found => Ok(found),
         }
     }
 
     /// Fails if the layout `v1` holds another living session with the id of a packed one.
-    async fn must_have_one_layout(&self, marked: &Marked, history: &History) -> ArchiveResult<()> {
-        if self.layout.get() != Some(Layout::Mixed) || self.catalog.chosen.get().is_some() {
+    async fn must_have_one_layout(
+        &self,
+        tombstones: &Tombstones,
+        history: &History,
+    ) -> ArchiveResult<()> {
+        if !self.can(Capabilities::stores_both_ways) || self.catalog.chosen.get().is_some() {
             return Ok(());
         }
-        let (session, own) = (history.life.session(), row(&history.state.document)?.0);
-        let other = self.store.session(session).await?.filter(|it| !it.is_of(&history.life));
+        let (session, own) = (history.incarnation.session(), row(&history.state.document)?.0);
+        let other = self.store.session(session).await?.filter(|it| !it.is_of(&history.incarnation));
         let Some(other) = other.as_ref().map(row).transpose()? else { return Ok(()) };
-        if other.0.created_at == own.created_at || marked.contains(&life(&other)) {
+        if other.0.created_at == own.created_at || tombstones.contains(&incarnation(&other)) {
             return Ok(());
         }
         let last_seq = self.store.bounds(session).await?.map_or(Seq(0), |(_, last)| last);
@@ -166,13 +195,15 @@ impl Reader {
             note => note?,
         };
         let mut all = Vec::new();
-        for life in note.unwrap_or_default().refused_lives() {
-            let Some(stored) = self.store.session(&life.session).await? else { continue };
-            let marks = self.store.deletions(&life.session).await?;
-            let is_over = marks.iter().any(|it| it.life.life == life || stored.is_of(&it.life));
+        for incarnation in note.unwrap_or_default().refused_incarnations() {
+            let Some(stored) = self.store.session(&incarnation.session).await? else { continue };
+            let tombstones = self.store.deletions(&incarnation.session).await?;
+            let is_over = tombstones
+                .iter()
+                .any(|it| it.incarnation.life == incarnation || stored.is_of(&it.incarnation));
             let stored_created_at = row(&stored)?.0.created_at;
-            if !is_over && stored_created_at != life.created_at {
-                all.push(Refused { life, stored_created_at });
+            if !is_over && stored_created_at != incarnation.created_at {
+                all.push(Refused { incarnation, stored_created_at });
             }
         }
         Ok(all)
@@ -180,33 +211,34 @@ impl Reader {
 
     /// Whether a session is still being rewritten from the layout `v1`.
     async fn is_longer_in_v1(&self, history: &History) -> ArchiveResult<bool> {
-        let session = history.life.session();
-        if history.state.record.is_some() || self.layout.get() != Some(Layout::Mixed) {
+        let session = history.incarnation.session();
+        if history.state.record.is_some() || !self.can(Capabilities::stores_both_ways) {
             return Ok(false);
         }
-        let is_there = self.store.session(session).await?.is_some_and(|it| it.is_of(&history.life));
+        let is_there =
+            self.store.session(session).await?.is_some_and(|it| it.is_of(&history.incarnation));
         let bounds = if is_there { self.store.bounds(session).await? } else { None };
         Ok(bounds.is_some_and(|(_, last)| history.last() < last))
     }
 
     pub(super) async fn page(&self, after: Option<&str>) -> ArchiveResult<Attachments> {
-        let known = self.marked.take().filter(|_| after.is_some());
-        let marked = match known {
-            Some(marked) => marked,
+        let known = self.tombstones.take().filter(|_| after.is_some());
+        let tombstones = match known {
+            Some(tombstones) => tombstones,
             None => {
                 self.shown.take();
                 self.refresh().await?;
-                Rc::new(self.marks(None).await?)
+                Rc::new(self.tombstones(None).await?)
             }
         };
-        self.marked.replace(Some(Rc::clone(&marked)));
-        let is_packed = self.layout.get() != Some(Layout::V1);
+        self.tombstones.replace(Some(Rc::clone(&tombstones)));
+        let is_packed = self.can(Capabilities::takes_parts);
         let mut page = match after.and_then(|after| after.strip_prefix(IN_PACKED)) {
             Some(after) => {
-                self.packed_page(&marked, Some(after).filter(|it| !it.is_empty())).await?
+                self.packed_page(&tombstones, Some(after).filter(|it| !it.is_empty())).await?
             }
             None => {
-                self.v1_page(&marked, after.and_then(|it| it.strip_prefix(IN_V1)), is_packed)
+                self.v1_page(&tombstones, after.and_then(|it| it.strip_prefix(IN_V1)), is_packed)
                     .await?
             }
         };
@@ -214,17 +246,17 @@ impl Reader {
             && page.damaged.is_empty()
             && page.next.as_deref() == Some(IN_PACKED)
         {
-            page = self.packed_page(&marked, None).await?;
+            page = self.packed_page(&tombstones, None).await?;
         }
         if page.next.is_none() {
-            self.marked.take();
+            self.tombstones.take();
         }
         Ok(page)
     }
 
     async fn v1_page(
         &self,
-        marked: &Marked,
+        tombstones: &Tombstones,
         after: Option<&str>,
         is_packed: bool,
     ) -> ArchiveResult<Attachments> {
@@ -232,11 +264,13 @@ impl Reader {
         let next = next.map(|next| format!("{IN_V1}{next}"));
         let next = next.or_else(|| is_packed.then(|| IN_PACKED.to_owned()));
         let mut page = Attachments { sessions: Vec::new(), damaged, next };
-        let living = rows.into_iter().filter(|row| !marked.contains(&life(row)));
+        let living = rows.into_iter().filter(|row| !tombstones.contains(&incarnation(row)));
         let checks = living.map(async |(row, generation)| {
-            match if is_packed { self.history(marked, &row.id).await? } else { None } {
-                Some(history) if history.life.life == row.life() => attachment(&history).map(Ok),
-                Some(history) => match self.must_have_one_layout(marked, &history).await {
+            match if is_packed { self.history(tombstones, &row.id).await? } else { None } {
+                Some(history) if history.incarnation.life == row.life() => {
+                    attachment(&history).map(Ok)
+                }
+                Some(history) => match self.must_have_one_layout(tombstones, &history).await {
                     Err(ArchiveError::BadData(why)) => Ok(Err((row.id, why))),
                     checked => checked.and_then(|()| attachment(&history)).map(Ok),
                 },
@@ -263,15 +297,17 @@ impl Reader {
 
     async fn packed_page(
         &self,
-        marked: &Marked,
+        tombstones: &Tombstones,
         after: Option<&str>,
     ) -> ArchiveResult<Attachments> {
-        let catalog = &self.catalog;
-        let Histories { mut sessions, mut damaged, next } = with_objects!(self.store, it => catalog.page(it.bucket(), marked, after).await?, else Histories::default());
+        let Some(bucket) = self.parts() else { return Ok(Attachments::default()) };
+        let Histories { mut sessions, mut damaged, next } =
+            self.catalog.page(bucket, tombstones, after).await?;
         if after.is_none() {
-            damaged.extend(catalog.damage());
+            damaged.extend(self.catalog.damage());
         }
-        sessions.retain(|history| !self.shown.borrow().contains(&hash(history.life.session())));
+        sessions
+            .retain(|history| !self.shown.borrow().contains(&hash(history.incarnation.session())));
         let sessions = sessions.iter().map(attachment).collect::<Result<_, _>>()?;
         Ok(Attachments { sessions, damaged, next: next.map(|next| format!("{IN_PACKED}{next}")) })
     }
@@ -283,9 +319,9 @@ impl Reader {
     ) -> ArchiveResult<Option<(SessionRow, u64)>> {
         match &*self.place(session).await? {
             SessionSource::Packed(history, _) => row(&history.state.document).map(Some),
-            SessionSource::V1(marked, _) => {
+            SessionSource::ById(tombstones, _) => {
                 let row = self.store.session(session).await?.as_ref().map(row).transpose()?;
-                Ok(row.filter(|row| !marked.contains(&life(row))))
+                Ok(row.filter(|row| !tombstones.contains(&incarnation(row))))
             }
             SessionSource::Deleted => Ok(None),
         }
@@ -316,7 +352,7 @@ impl Reader {
     ) -> ArchiveResult<Option<ContextDocument>> {
         match &*self.place(session).await? {
             SessionSource::Packed(history, _) => Ok(history.state.context.clone()),
-            SessionSource::V1(_, redactions) => {
+            SessionSource::ById(_, redactions) => {
                 let mut context = self.store.context(session).await?;
                 if let Some(context) = &mut context {
                     context.mask(redactions);
@@ -332,13 +368,13 @@ impl Reader {
             SessionSource::Packed(history, _) => {
                 return Ok(history.state.record.clone().map(|record| (history.last(), record)));
             }
-            SessionSource::V1(_, redactions) => {
+            SessionSource::ById(_, redactions) => {
                 self.store.record(session).await?.filter(|it| !it.is_before(redactions))
             }
             SessionSource::Deleted => None,
         };
         let Some(record) = record else { return Ok(None) };
-        let is_own = self.row(session).await?.is_some_and(|row| record.is_of(&life(&row)));
+        let is_own = self.row(session).await?.is_some_and(|row| record.is_of(&incarnation(&row)));
         Ok(is_own.then_some((record.last_seq, record.record)))
     }
 
@@ -348,7 +384,7 @@ impl Reader {
                 let (first, last) = (history.first(), history.last());
                 Ok((Seq(0) < last).then_some((first.min(last), last)))
             }
-            SessionSource::V1(..) => self.store.bounds(session).await,
+            SessionSource::ById(..) => self.store.bounds(session).await,
             SessionSource::Deleted => Ok(None),
         }
     }
@@ -367,13 +403,13 @@ impl Reader {
             SessionSource::Packed(history, lines) => {
                 let first = first.max(history.first());
                 if !lines.borrow().iter().any(|line| line.seq == first) {
-                    let read = with_objects!(self.store, it => history.events(it.bucket(), first).await?, else Vec::new());
+                    let read = history.events(self.bucket_of_history(), first).await?;
                     lines.replace(read);
                 }
                 Ok(wanted(&lines.borrow()))
             }
-            SessionSource::V1(_, redactions) => {
-                let mut lines = self.store.browse(session, first, last).await?;
+            SessionSource::ById(_, redactions) => {
+                let mut lines = self.store.events(session, first, last).await?;
                 redactions.mask(&mut lines);
                 Ok(wanted(&lines))
             }
@@ -383,26 +419,20 @@ impl Reader {
 
     pub(super) async fn verify(&self, session: &SessionId) -> ArchiveResult<Vec<String>> {
         match &*self.place(session).await? {
-            SessionSource::Packed(history, _) => {
-                with_objects!(self.store, it => history.verify(it.bucket()).await, else Ok(Vec::new()))
-            }
-            SessionSource::V1(..) => {
-                with_objects!(self.store, it => it.verify(session).await, else {
-                    self.store.record(session).await.map(|_| Vec::new())
-                })
-            }
+            SessionSource::Packed(history, _) => history.verify(self.bucket_of_history()).await,
+            SessionSource::ById(..) => self.store.verify(session).await,
             SessionSource::Deleted => Ok(Vec::new()),
         }
     }
 }
 
 async fn all_pages<M>(
-    page: impl AsyncFn(Option<&str>) -> ArchiveResult<MarkPage<M>>,
+    page: impl AsyncFn(Option<&str>) -> ArchiveResult<TombstonePage<M>>,
 ) -> ArchiveResult<Vec<M>> {
     let (mut all, mut after) = page(None).await?;
     while after.is_some() {
-        let (marks, next) = page(after.as_deref()).await?;
-        all.extend(marks);
+        let (tombstones, next) = page(after.as_deref()).await?;
+        all.extend(tombstones);
         after = next;
     }
     Ok(all)
@@ -417,7 +447,7 @@ fn row(document: &SessionDocument) -> ArchiveResult<(SessionRow, u64)> {
     Ok((document.row(Seq(0)).map_err(damaged)?, document.generation))
 }
 
-pub(super) fn life((row, generation): &(SessionRow, u64)) -> NumberedLife {
+pub(super) fn incarnation((row, generation): &(SessionRow, u64)) -> NumberedLife {
     NumberedLife::of(row, 0).with_generation(*generation)
 }
 

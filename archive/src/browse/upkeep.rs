@@ -3,19 +3,21 @@
 use futures_util::stream::{self, StreamExt};
 use model::ids::Micros;
 use model::life::Life;
-use objects::formats::DeletionMark;
+use objects::formats::DeletionTombstone;
 use objects::ownership::{self, Holder};
-use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, Store};
+use objects::store::{
+    Administer, ArchiveError, ArchiveResult, Browse, Listed, Repacking, Store, WriteOutcome,
+};
 
 use super::Repacked;
-use super::reader::{Reader, life};
-use crate::any_store::with_objects;
+use super::reader::{Reader, incarnation};
 
 /// Sessions that are converted together. Each holds a few megabytes.
 const SESSIONS_AT_ONCE: usize = 32;
 
 pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> ArchiveResult<Repacked> {
-    if reader.present_layout().await? == Layout::V1 {
+    let (_, capabilities) = reader.describe().await?;
+    if !capabilities.takes_parts() {
         let text = "the archive is not packed: start its servers with \
              STARCITE_ARCHIVE_LAYOUT=packed first, which works for buckets and directories";
         return Err(ArchiveError::Permanent(text.to_owned()));
@@ -23,12 +25,12 @@ pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> ArchiveResul
     let store = &*reader.store;
     let Listed { rows, damaged, next } = store.sessions(after).await?;
     let conversions = rows.into_iter().map(async |row| {
-        let life = life(&row);
+        let incarnation = incarnation(&row);
         let converted = async {
-            if store.is_deleted(&life).await? {
-                return store.erase(&life).await.map(|()| None);
+            if store.is_deleted(&incarnation).await? {
+                return store.erase(&incarnation).await.map(|()| None);
             }
-            with_objects!(reader.store, it => it.repack(life.session()).await.map(Some), else Ok(None))
+            store.repack(incarnation.session()).await.map(Some)
         };
         (converted.await, row.0.id)
     });
@@ -38,7 +40,8 @@ pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> ArchiveResul
         match converted {
             Ok(None) => {}
             Ok(Some(events)) => {
-                (page.sessions, page.events) = (page.sessions + 1, page.events + events)
+                page.sessions += 1;
+                page.events += events;
             }
             Err(ArchiveError::BadData(why)) => {
                 page.faults.push(format!("session {session}: {why}"))
@@ -49,9 +52,9 @@ pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> ArchiveResul
     Ok(page)
 }
 
-pub(super) async fn finish_repacking(reader: &Reader) -> ArchiveResult<bool> {
-    discover_conditions(reader).await?;
-    with_objects!(reader.store, it => it.finish_repacking().await, else Ok(false))
+pub(super) async fn finish_repacking(reader: &Reader) -> ArchiveResult<Repacking> {
+    reader.store.discover_conditions().await?;
+    reader.store.finish_repacking().await
 }
 
 pub(super) async fn give_to(
@@ -59,9 +62,9 @@ pub(super) async fn give_to(
     cluster: u64,
     holder: Option<Holder>,
 ) -> ArchiveResult<()> {
-    discover_conditions(reader).await?;
+    reader.store.discover_conditions().await?;
     for failed in 1..=8 {
-        if ownership::give_to(&*reader.store, cluster, holder).await? {
+        if ownership::give_to(&*reader.store, cluster, holder).await? == WriteOutcome::Written {
             return Ok(());
         }
         crate::retry::pause(failed).await;
@@ -69,30 +72,26 @@ pub(super) async fn give_to(
     Err(ArchiveError::Transient("other writers keep changing the archive's owner".to_owned()))
 }
 
-pub(super) async fn dismiss_refused(reader: &Reader, life: &Life) -> ArchiveResult<()> {
-    discover_conditions(reader).await?;
-    ownership::amend(&*reader.store, |note| note.set_refused(life, false)).await
+pub(super) async fn dismiss_refused(reader: &Reader, incarnation: &Life) -> ArchiveResult<()> {
+    reader.store.discover_conditions().await?;
+    ownership::amend(&*reader.store, |note| note.set_refused(incarnation, false)).await
 }
 
-/// Precedes each change that replaces an object conditionally.
-async fn discover_conditions(reader: &Reader) -> ArchiveResult<()> {
-    with_objects!(reader.store, it => it.discover_conditions().await, else Ok(()))
+pub(super) async fn erase(reader: &Reader, tombstone: &DeletionTombstone) -> ArchiveResult<()> {
+    reader.store.write_deletion(tombstone).await?;
+    reader.store.erase(&tombstone.incarnation).await
 }
 
-pub(super) async fn erase(reader: &Reader, mark: &DeletionMark) -> ArchiveResult<()> {
-    reader.store.mark_deleted(mark).await?;
-    reader.store.erase(&mark.life).await
-}
-
-/// Makes these marks erasable, and erases what is left of all lives with such marks.
+/// Makes these tombstones erasable, and erases what is left of all incarnations with such
+/// tombstones.
 pub(super) async fn finish_deletions(
     reader: &Reader,
-    marks: Vec<DeletionMark>,
+    tombstones: Vec<DeletionTombstone>,
 ) -> ArchiveResult<()> {
-    for mark in marks {
-        reader.store.mark_deleted(&DeletionMark { is_erasable: true, ..mark }).await?;
+    for tombstone in tombstones {
+        reader.store.write_deletion(&DeletionTombstone { is_erasable: true, ..tombstone }).await?;
     }
-    // Servers drop the outdated marks.
+    // Servers drop the outdated tombstones.
     let mut after = reader.store.sweep(Micros(0), None).await?;
     while after.is_some() {
         after = reader.store.sweep(Micros(0), after.as_deref()).await?;

@@ -17,8 +17,9 @@ use super::sessions::{DocumentColumn, Fence};
 /// The arrays of all fences, and their names in the relation `f`.
 const FENCES: &str = "$1::text[], $2::text[], $3::text[]";
 const FENCE: &str = "id, life, exact";
-/// Finds the erasable mark of a fence's life. Unlike `exists`, it never scans all marks.
-const MARK: &str = "(select true from starcite_deletions d
+/// Finds the erasable tombstone of a fence's incarnation. Unlike `exists`, it never scans all
+/// tombstones.
+const TOMBSTONE: &str = "(select true from starcite_deletions d
     where d.session_id = f.id and d.life = f.life and d.erasable)";
 
 #[derive(Debug)]
@@ -33,7 +34,7 @@ pub(super) struct Batches {
 
 /// What a writer needs to know of an id.
 pub(super) struct Lookup {
-    pub(super) is_marked: bool,
+    pub(super) is_deleted: bool,
     /// The session's JSON, whether that is its exact text, and whether its erasure has begun.
     pub(super) session: Option<(String, bool, bool)>,
     pub(super) document: Option<String>,
@@ -63,7 +64,8 @@ impl Batches {
 }
 
 impl Postgres {
-    /// Reads the mark of a life, the row of its id, and perhaps a document of that row.
+    /// Reads the tombstone of an incarnation, the row of its id, and perhaps a document of that
+    /// row.
     pub(super) async fn look_up(
         &self,
         fence: &Fence,
@@ -72,11 +74,11 @@ impl Postgres {
         let select = async |parts: &[&BatchEntry<Option<DocumentColumn>>]| {
             let schema = self.schema().await?;
             let (exact, erasing) = (schema.exact("session_json"), schema.erasing());
-            let mark = if schema.has_lives { MARK } else { "false" };
+            let tombstone = if schema.has_incarnations { TOMBSTONE } else { "false" };
             let context = if schema.has_contexts { "context_json" } else { "null::text" };
-            let record = if schema.has_lives { "record_json" } else { "null::text" };
+            let record = if schema.has_incarnations { "record_json" } else { "null::text" };
             let select = format!(
-                "select f.id, {mark} is true, found.*
+                "select f.id, {tombstone} is true, found.*
                  from unnest({FENCES}, $4::text[]) as f ({FENCE}, wanted) left join lateral (
                     select coalesce({exact}, to_json(s)::text), {exact} is not null, {erasing},
                         case f.wanted when 'context_json' then {context}
@@ -89,7 +91,7 @@ impl Postgres {
         let row = self.batches.lookups.run(BatchEntry::new(fence, column, 0), select).await?;
         let row = row.expect("an outer join has a row for each id");
         let session = row.get::<_, Option<String>>(2).map(|json| (json, row.get(3), row.get(4)));
-        Ok(Lookup { is_marked: row.get(1), session, document: row.get(5) })
+        Ok(Lookup { is_deleted: row.get(1), session, document: row.get(5) })
     }
 
     /// Inserts or updates a row. Returns false if another writer came first.
@@ -137,7 +139,7 @@ impl Postgres {
                     date_trunc('second', created_at::timestamp), updated_at::timestamptz, version,
                     archived, new_json
                  from {given} where {} on conflict (id) do nothing returning id",
-                unmarked(schema)
+                is_living_sql(schema)
             );
         }
         format!(
@@ -188,7 +190,7 @@ impl Postgres {
         let insert = async |parts: &[&BatchEntry<Vec<Line>>]| {
             let schema = self.schema().await?;
             let writable = writable(schema);
-            let checksum = if schema.has_lives { ", checksum" } else { "" };
+            let checksum = if schema.has_incarnations { ", checksum" } else { "" };
             // The lock makes an erasure wait for this statement, or this statement see the erasure.
             let insert = format!(
                 "with living as (select f.id from sessions s, unnest({FENCES}) as f ({FENCE})
@@ -223,7 +225,7 @@ impl Postgres {
     ) -> ArchiveResult<Vec<Row>> {
         let fences: [Parameter<'_>; 3] = [
             (&array(parts, |it| &it.fence.id), Type::TEXT_ARRAY),
-            (&array(parts, |it| &it.fence.life), Type::TEXT_ARRAY),
+            (&array(parts, |it| &it.fence.incarnation), Type::TEXT_ARRAY),
             (&array(parts, |it| &it.fence.exact), Type::TEXT_ARRAY),
         ];
         self.pool.query(statement, &[&fences[..], others].concat()).await
@@ -236,10 +238,10 @@ fn writable(schema: Schema) -> String {
         "s.id = f.id and s.id = any ($1::text[]) and session_json is not distinct from f.exact
          and not {} and {}",
         schema.erasing(),
-        unmarked(schema)
+        is_living_sql(schema)
     )
 }
 
-fn unmarked(schema: Schema) -> String {
-    if schema.has_lives { format!("{MARK} is null") } else { "true".to_owned() }
+fn is_living_sql(schema: Schema) -> String {
+    if schema.has_incarnations { format!("{TOMBSTONE} is null") } else { "true".to_owned() }
 }

@@ -133,9 +133,9 @@ pub(super) fn key(session: &SessionId) -> String {
     format!("blake3.{}", blake3::hash(id.as_bytes()).to_hex())
 }
 
-/// What tells a life from the other lives of its id.
-pub(super) fn life_key(life: &NumberedLife) -> String {
-    format!("{}.{:016x}", life.life.created_at.0, life.generation)
+/// What tells an incarnation from the other incarnations of its id.
+pub(super) fn incarnation_key(incarnation: &NumberedLife) -> String {
+    format!("{}.{:016x}", incarnation.life.created_at.0, incarnation.generation)
 }
 
 /// The digest of an event's exact text, as a `bigint`.

@@ -6,7 +6,7 @@ use model::ending::NumberedLife;
 use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_BYTES_MAX;
 use objects::formats::{Line, event};
-use objects::store::{ArchiveError, ArchiveResult};
+use objects::store::{ArchiveError, ArchiveResult, Conflict};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -18,11 +18,11 @@ impl Postgres {
     /// Stores a session and its missing events; returns the number of new events.
     pub(super) async fn insert_events(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
     ) -> ArchiveResult<usize> {
-        let mut fence = self.upsert_session(life, row).await?;
+        let mut fence = self.upsert_session(incarnation, row).await?;
         let (mut rest, mut inserted, mut failed) = (lines, 0, 0);
         while !rest.is_empty() {
             let mut bytes = 0;
@@ -36,7 +36,7 @@ impl Postgres {
                 rest = &rest[rows..];
                 continue;
             }
-            fence = self.upsert_session(life, row).await?;
+            fence = self.upsert_session(incarnation, row).await?;
             failed += 1;
             if failed == TRIES {
                 return Err(lost_races("the events of", &fence.id));
@@ -59,7 +59,7 @@ impl Postgres {
             while let Some(line) = old.next_if(|line| line.seq <= end) {
                 let found = there.binary_search_by_key(&line.seq, |there| there.seq);
                 if !found.is_ok_and(|place| event::is_same(&there[place].json, &line.json)) {
-                    return Err(ArchiveError::Conflict(line.seq));
+                    return Err(ArchiveError::Conflict(Conflict::Event(line.seq)));
                 }
             }
         }
@@ -79,7 +79,7 @@ impl Postgres {
              where session_id = $1::text and seq between $2::int8 and $3::int8
              order by seq limit {}",
             schema.exact("event_json"),
-            if schema.has_lives { "checksum" } else { "null::int8" },
+            if schema.has_incarnations { "checksum" } else { "null::int8" },
             self.read_rows,
         );
         let (first, last) = (column(first), column(last));

@@ -2,8 +2,8 @@
 
 use model::ending::NumberedLife;
 use model::ids::Seq;
-use objects::store::ArchiveResult;
 use objects::store::evidence::{Counted, Counter, Holding};
+use objects::store::{ArchiveResult, WriteOutcome};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -11,15 +11,19 @@ use super::Postgres;
 use super::columns::{Parameter, key};
 
 impl Postgres {
-    pub(super) async fn select_holding(&self, life: &NumberedLife) -> ArchiveResult<Holding> {
-        let mut holding = Holding::of_documents(self, life).await?;
+    pub(super) async fn select_holding(
+        &self,
+        incarnation: &NumberedLife,
+    ) -> ArchiveResult<Holding> {
+        let mut holding = Holding::of_documents(self, incarnation).await?;
         if holding.row.is_some() {
             // Consecutive seqs have the same distance to their ranks.
             let select = "select min(seq)::int8, max(seq)::int8 from (
                     select seq, seq - row_number() over (order by seq) as distance
                     from events where session_id = $1::text) ranked
                 group by distance";
-            let rows = self.pool.query(select, &[(&key(life.session()), Type::TEXT)]).await?;
+            let rows =
+                self.pool.query(select, &[(&key(incarnation.session()), Type::TEXT)]).await?;
             holding.events.extend(rows.iter().map(|it| (Seq(number(it, 0)), Seq(number(it, 1)))));
         }
         Ok(holding)
@@ -41,7 +45,7 @@ impl Postgres {
         node: &str,
         found: u64,
         new: &Counter,
-    ) -> ArchiveResult<bool> {
+    ) -> ArchiveResult<WriteOutcome> {
         let write = "insert into starcite_counters as there (node, count, counter_json)
             select $1::text, $3::int8, $4::text
             where $2::int8 = 0 or exists (select from starcite_counters where node = $1::text)
@@ -50,7 +54,8 @@ impl Postgres {
         let (found, count, json) = (found.cast_signed(), new.count.cast_signed(), new.json());
         let parameters: [Parameter<'_>; 4] =
             [(&node, Type::TEXT), (&found, Type::INT8), (&count, Type::INT8), (&json, Type::TEXT)];
-        Ok(!self.pool.query(write, &parameters).await?.is_empty())
+        let rows = self.pool.query(write, &parameters).await?;
+        Ok(if rows.is_empty() { WriteOutcome::Refused } else { WriteOutcome::Written })
     }
 }
 

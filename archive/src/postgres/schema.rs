@@ -96,8 +96,8 @@ pub(super) struct Schema {
     /// The columns with the exact texts, which only the predecessor's tables lack.
     has_exact: bool,
     pub(super) has_contexts: bool,
-    /// All that 0.2.0 lacks: checksums, records, marks and the owner.
-    pub(super) has_lives: bool,
+    /// All that 0.2.0 lacks: checksums, records, tombstones and the owner.
+    pub(super) has_incarnations: bool,
     pub(super) has_counters: bool,
     has_foreign_tables: bool,
     has_wrong_encoding: bool,
@@ -116,7 +116,7 @@ impl Schema {
             has_counters: has("starcite_counters", "count"),
             has_foreign_tables: catalog.foreign_tables().is_some(),
             has_wrong_encoding: catalog.wrong_encoding().is_some(),
-            has_lives: has("events", "checksum")
+            has_incarnations: has("events", "checksum")
                 && has("sessions", "record_json")
                 && has("sessions", "erasing")
                 && has("starcite_archive", "owner_json")
@@ -126,7 +126,7 @@ impl Schema {
     }
 
     pub(super) fn is_complete(self) -> bool {
-        self.has_exact && self.has_contexts && self.has_lives
+        self.has_exact && self.has_contexts && self.has_incarnations
     }
 
     /// An expression for a column with exact text.
@@ -136,7 +136,7 @@ impl Schema {
 
     /// An expression for whether the erasure of a session has begun.
     pub(super) fn erasing(self) -> &'static str {
-        if self.has_lives { "(erasing is true)" } else { "false" }
+        if self.has_incarnations { "(erasing is true)" } else { "false" }
     }
 }
 

@@ -1,5 +1,5 @@
-//! The table `sessions`. A writer reads a row, checks its life, and then writes on the condition
-//! that the row is unchanged.
+//! The table `sessions`. A writer reads a row, checks its incarnation, and then writes on the
+//! condition that the row is unchanged.
 
 use model::api::SessionRow;
 use model::ending::NumberedLife;
@@ -8,8 +8,8 @@ use objects::formats::SessionDocument;
 use objects::store::{ArchiveError, ArchiveResult, Listed};
 use tokio_postgres::types::Type;
 
-use super::columns::{Parameter, key, life_key};
-use super::{OTHER_LIFE, PAGE_ROWS, Postgres, TRIES, lost_races};
+use super::columns::{Parameter, incarnation_key, key};
+use super::{OTHER_INCARNATION, PAGE_ROWS, Postgres, TRIES, lost_races};
 
 /// A session's row as it was read.
 pub(super) struct ArchivedSession {
@@ -23,8 +23,8 @@ pub(super) struct ArchivedSession {
 #[derive(Clone)]
 pub(super) struct Fence {
     pub(super) id: String,
-    pub(super) life: String,
-    /// The `session_json` that the row must still have. It names the row's life.
+    pub(super) incarnation: String,
+    /// The `session_json` that the row must still have. It names the row's incarnation.
     pub(super) exact: Option<String>,
 }
 
@@ -50,15 +50,18 @@ impl ArchivedSession {
 }
 
 impl Fence {
-    pub(super) fn new(life: &NumberedLife, there: Option<ArchivedSession>) -> Fence {
+    pub(super) fn new(incarnation: &NumberedLife, there: Option<ArchivedSession>) -> Fence {
         let exact = there.and_then(|there| there.exact);
-        Fence { id: key(life.session()), life: life_key(life), exact }
+        Fence { id: key(incarnation.session()), incarnation: incarnation_key(incarnation), exact }
     }
 
     /// The fence's parameters, followed by others.
     pub(super) fn and<'a>(&'a self, others: &[Parameter<'a>]) -> Vec<Parameter<'a>> {
-        let mut all: Vec<Parameter<'a>> =
-            vec![(&self.id, Type::TEXT), (&self.life, Type::TEXT), (&self.exact, Type::TEXT)];
+        let mut all: Vec<Parameter<'a>> = vec![
+            (&self.id, Type::TEXT),
+            (&self.incarnation, Type::TEXT),
+            (&self.exact, Type::TEXT),
+        ];
         all.extend_from_slice(others);
         all
     }
@@ -86,19 +89,22 @@ impl Postgres {
         ArchivedSession::parse(id, (row.get(0), row.get(1), row.get(2))).map(Some)
     }
 
-    /// The row of a life that may be written, if the id has a row, and one of its documents.
+    /// The row of an incarnation that may be written, if the id has a row, and one of its
+    /// documents.
     async fn select_living(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         column: Option<DocumentColumn>,
     ) -> ArchiveResult<(Option<ArchivedSession>, Option<String>)> {
-        let fence = Fence::new(life, None);
+        let fence = Fence::new(incarnation, None);
         let found = self.look_up(&fence, column).await?;
-        if found.is_marked {
-            return Err(OTHER_LIFE);
+        if found.is_deleted {
+            return Err(OTHER_INCARNATION);
         }
         match found.session.map(|it| ArchivedSession::parse(&fence.id, it)).transpose()? {
-            Some(there) if there.is_erasing || !there.document.is_of(life) => Err(OTHER_LIFE),
+            Some(there) if there.is_erasing || !there.document.is_of(incarnation) => {
+                Err(OTHER_INCARNATION)
+            }
             there => Ok((there, found.document)),
         }
     }
@@ -106,18 +112,18 @@ impl Postgres {
     /// Stores a session unless the row is newer. Returns the fence for writes of its events.
     pub(super) async fn upsert_session(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
     ) -> ArchiveResult<Fence> {
-        let document = SessionDocument::of(row, life.generation);
+        let document = SessionDocument::of(row, incarnation.generation);
         let json = document.as_is();
         for _ in 0..TRIES {
-            let (there, _) = self.select_living(life, None).await?;
+            let (there, _) = self.select_living(incarnation, None).await?;
             let is_new = there.is_none();
             let is_current = there.as_ref().is_some_and(|there| {
                 document.is_older_than(&there.document) || there.document.as_is() == json
             });
-            let fence = Fence::new(life, there);
+            let fence = Fence::new(incarnation, there);
             if is_current {
                 return Ok(fence);
             }
@@ -125,9 +131,9 @@ impl Postgres {
                 continue;
             }
             // An insert has no row to lock, so a whole erasure may have passed it.
-            if is_new && self.has_erasable_mark(life).await? {
-                self.delete_life(life).await?;
-                return Err(OTHER_LIFE);
+            if is_new && self.has_erasable_tombstone(incarnation).await? {
+                self.delete_incarnation(incarnation).await?;
+                return Err(OTHER_INCARNATION);
             }
             return Ok(Fence { exact: Some(json), ..fence });
         }
@@ -141,7 +147,7 @@ impl Postgres {
     ) -> ArchiveResult<Option<String>> {
         let has_column = match column {
             DocumentColumn::Context => self.schema().await?.has_contexts,
-            DocumentColumn::Record => self.schema().await?.has_lives,
+            DocumentColumn::Record => self.schema().await?.has_incarnations,
         };
         if !has_column {
             return Ok(None);
@@ -151,20 +157,22 @@ impl Postgres {
         Ok(rows.first().and_then(|row| row.get(0)))
     }
 
-    /// Stores a document in the row of a life, if the row has none or `replaces` its present one.
+    /// Stores a document in the row of an incarnation, if the row has none or `replaces` its
+    /// present one.
     pub(super) async fn update_document(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         column: DocumentColumn,
         json: &str,
         replaces: impl Fn(&str) -> ArchiveResult<bool>,
     ) -> ArchiveResult<()> {
-        let (id, name) = (key(life.session()), column.name());
+        let (id, name) = (key(incarnation.session()), column.name());
         for _ in 0..TRIES {
-            let (Some(session), there) = self.select_living(life, Some(column)).await? else {
+            let (Some(session), there) = self.select_living(incarnation, Some(column)).await?
+            else {
                 return Err(ArchiveError::Vanished(format!("session {id}")));
             };
-            let fence = Fence::new(life, Some(session));
+            let fence = Fence::new(incarnation, Some(session));
             if let Some(there) = &there
                 && (there == json || !replaces(there)?)
             {

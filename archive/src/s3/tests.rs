@@ -20,7 +20,8 @@ use services::{Conditions, Fault, FaultyGateway, Lists, MemoryStore, Rate, Rules
 use super::S3Bucket;
 use crate::retry::User;
 use crate::{
-    ArchiveError, ArchiveResult, Archiver, Browser, Holder, Line, NodeDirectory, Worker, Writer,
+    ArchiveError, ArchiveResult, Archiver, Browser, Conflict, Holder, Line, NodeDirectory, Worker,
+    Writer,
 };
 
 /// An archiver that has just started.
@@ -64,8 +65,9 @@ fn write(archiver: &Archiver, session: &str, last: u64) -> Result<u64, String> {
         Line::of_event(Seq(seq), Bytes::from(json))
     };
     let lines: Vec<Line> = (1..=last).map(event).collect();
-    let life = NumberedLife::of(&row, 0);
-    let written = perform(archiver, async move |it| it.write_events(&life, &row, &lines).await);
+    let incarnation = NumberedLife::of(&row, 0);
+    let written =
+        perform(archiver, async move |it| it.write_events(&incarnation, &row, &lines).await);
     written.map(|(_, last)| last.0).map_err(|error| error.to_string())
 }
 
@@ -105,7 +107,8 @@ fn stores_with_rules_of_their_own_get_all_events() {
                 "{name}"
             );
             let status = archiver.status();
-            assert_eq!((status.conditional, status.error), (Some(conditional), None), "{name}");
+            let found = status.capabilities.map(|it| it.has_conditional_writes);
+            assert_eq!((found, status.error), (Some(conditional), None), "{name}");
         })
     });
     tries.into_iter().for_each(|tried| tried.join().unwrap());
@@ -221,7 +224,7 @@ fn a_store_that_refuses_the_new_probe_keeps_its_earlier_result() {
     store.deny_method(Some("PUT"));
     let archiver = open(&store, "events");
     let identity = perform(&archiver, async |it| it.store().identify(None).await).unwrap();
-    assert_eq!((identity.id.0, identity.conditional), (0xff, true));
+    assert_eq!((identity.id.0, identity.capabilities.has_conditional_writes), (0xff, true));
 }
 
 #[test]
@@ -237,8 +240,9 @@ fn a_store_that_is_too_full_for_the_new_probe_serves_reads() {
     bucket.endpoint = Some(gateway.url().into());
     let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
     let archiver = Archiver::start(&settings, 1, directory).unwrap();
-    let life = NumberedLife::of(&row("ses"), 0);
-    let read = async move |it: &Worker| it.read(None, (&life, None), Seq(1)..=Seq(3), None).await;
+    let incarnation = NumberedLife::of(&row("ses"), 0);
+    let read =
+        async move |it: &Worker| it.read(None, (&incarnation, None), Seq(1)..=Seq(3), None).await;
 
     assert_eq!(perform(&archiver, read).map(|events| events.len()), Ok(3));
     assert!(gateway.faults_left() < 1_000, "the probe has met the full store");
@@ -283,14 +287,14 @@ fn a_throttled_object_delays_no_other() {
 }
 
 fn put_session(archiver: &Archiver, row: SessionRow) -> ArchiveResult<()> {
-    let life = NumberedLife::of(&row, 0);
-    perform(archiver, async move |it| it.write_session(&life, &row, None).await)
+    let incarnation = NumberedLife::of(&row, 0);
+    perform(archiver, async move |it| it.write_session(&incarnation, &row, None).await)
 }
 
 fn erase(archiver: &Archiver, row: &SessionRow) {
-    let (life, archive) = (NumberedLife::of(row, 0), archiver.status().id.unwrap());
+    let (incarnation, archive) = (NumberedLife::of(row, 0), archiver.status().id.unwrap());
     let what = EraseStep::All { archive, deleted_at: None, waited_micros: 0 };
-    assert_eq!(perform(archiver, async move |it| it.erase_step(&life, &what).await), Ok(()));
+    assert_eq!(perform(archiver, async move |it| it.erase_step(&incarnation, &what).await), Ok(()));
 }
 
 #[test]
@@ -315,17 +319,18 @@ fn every_list_continues_after_an_empty_page() {
 #[test]
 fn a_list_that_cannot_continue_fails() {
     let store = MemoryStore::start(Rules { lists: Lists::Stuck, ..Rules::PLAIN });
-    let error = Browser::new(&settings(&store, "events")).unwrap().sessions(None).unwrap_err();
+    let error =
+        Browser::new(&settings(&store, "events")).unwrap().sessions(None).unwrap_err().to_string();
     assert!(error.contains("no new continuation token"), "{error}");
 }
 
 #[test]
-fn another_life_is_not_overwritten_where_conditions_are_ignored() {
+fn another_incarnation_is_not_overwritten_where_conditions_are_ignored() {
     let store = MemoryStore::start(Rules { conditions: Conditions::Ignored, ..Rules::PLAIN });
     let archiver = open(&store, "events");
     assert_eq!(put_session(&archiver, row("a")), Ok(()));
     let other = SessionRow { created_at: Micros(6), updated_at: Micros(6), ..row("a") };
-    assert_eq!(put_session(&archiver, other), Err(ArchiveError::Conflict(Seq(0))));
+    assert_eq!(put_session(&archiver, other), Err(ArchiveError::Conflict(Conflict::Incarnation)));
     let browser = Browser::new(&settings(&store, "events")).unwrap();
     assert_eq!(browser.session(&row("a").id), Ok(Some(row("a"))));
 }

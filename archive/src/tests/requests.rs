@@ -100,7 +100,7 @@ fn row(id: &str) -> SessionRow {
     SessionRow::new(SessionId::new(id).unwrap(), creator, Micros(5))
 }
 
-fn life(row: &SessionRow) -> NumberedLife {
+fn incarnation(row: &SessionRow) -> NumberedLife {
     NumberedLife::of(row, 0)
 }
 
@@ -131,29 +131,51 @@ fn each_kind_of_write_has_its_cost() {
         assert_eq!(cost(), [5, 13, 2], "a new archive: its id is written and read again");
         archive.identify(Some(identity)).await.unwrap();
         assert_eq!(cost(), [1, 0, 0], "a look at the id");
-        assert_eq!(archive.write(&life(&row), &row, &lines(1, 10)).await.unwrap().inserted, 10);
-        assert_eq!(cost(), [2, 2, 0], "a session's first events, and looks for a mark and the id");
-        assert_eq!(archive.write(&life(&row), &row, &lines(1, 20)).await.unwrap().inserted, 10);
+        assert_eq!(
+            archive.write(&incarnation(&row), &row, &lines(1, 10)).await.unwrap().inserted,
+            10
+        );
+        assert_eq!(
+            cost(),
+            [2, 2, 0],
+            "a session's first events, and looks for a tombstone and the id"
+        );
+        assert_eq!(
+            archive.write(&incarnation(&row), &row, &lines(1, 20)).await.unwrap().inserted,
+            10
+        );
         assert_eq!(cost(), [0, 1, 0], "more events, from the object's start");
-        assert_eq!(archive.write(&life(&row), &row, &lines(21, 30)).await.unwrap().inserted, 10);
+        assert_eq!(
+            archive.write(&incarnation(&row), &row, &lines(21, 30)).await.unwrap().inserted,
+            10
+        );
         assert_eq!(cost(), [2, 1, 0], "more events alone");
-        assert_eq!(archive.write(&life(&row), &row, &lines(1, 260)).await.unwrap().inserted, 230);
+        assert_eq!(
+            archive.write(&incarnation(&row), &row, &lines(1, 260)).await.unwrap().inserted,
+            230
+        );
         assert_eq!(cost(), [1, 3, 0], "two objects, a checksum, and a look at the id");
-        assert_eq!(archive.write(&life(&row), &row, &lines(1, 260)).await.unwrap().inserted, 0);
+        assert_eq!(
+            archive.write(&incarnation(&row), &row, &lines(1, 260)).await.unwrap().inserted,
+            0
+        );
         cost();
         let quick = self::row("quick");
-        archive.write_session(&life(&quick), &quick, None).await.unwrap();
-        archive.write(&life(&quick), &quick, &lines(1, 10)).await.unwrap();
+        archive.write_session(&incarnation(&quick), &quick, None).await.unwrap();
+        archive.write(&incarnation(&quick), &quick, &lines(1, 10)).await.unwrap();
         assert_eq!(cost(), [2, 2, 0], "a new session whose first events follow");
         let other = open();
         other.identify(None).await.unwrap();
         assert_eq!(cost(), [2, 0, 0], "the start of a node");
-        assert_eq!(other.write(&life(&row), &row, &lines(257, 270)).await.unwrap().inserted, 10);
+        assert_eq!(
+            other.write(&incarnation(&row), &row, &lines(257, 270)).await.unwrap().inserted,
+            10
+        );
         assert_eq!(cost(), [4, 3, 0], "a session that another node wrote before");
         (row.version, row.updated_at) = (2, Micros(6));
-        other.write_session(&life(&row), &row, None).await.unwrap();
+        other.write_session(&incarnation(&row), &row, None).await.unwrap();
         assert_eq!(cost(), [3, 2, 0], "the first change of a session");
-        other.read(&life(&row), None, Seq(1), Seq(256)).await.unwrap();
+        other.read(&incarnation(&row), None, Seq(1), Seq(256)).await.unwrap();
         assert_eq!(cost(), [2, 0, 0], "an object and its checksum");
         let mut talk = ContextState {
             kind: Kind::Conversation,
@@ -167,12 +189,12 @@ fn each_kind_of_write_has_its_cost() {
         };
         row.id = SessionId::new("talk").unwrap();
         (row.version, row.updated_at) = (1, row.created_at);
-        other.write_session(&life(&row), &row, Some(&talk)).await.unwrap();
+        other.write_session(&incarnation(&row), &row, Some(&talk)).await.unwrap();
         assert_eq!(cost(), [2, 2, 0], "a new conversation");
-        other.write_session(&life(&row), &row, Some(&talk)).await.unwrap();
+        other.write_session(&incarnation(&row), &row, Some(&talk)).await.unwrap();
         assert_eq!(cost(), [2, 0, 0], "the start of a node that leads it");
         (talk.context.tombstoned, row.updated_at) = (true, Micros(9));
-        other.write_session(&life(&row), &row, Some(&talk)).await.unwrap();
+        other.write_session(&incarnation(&row), &row, Some(&talk)).await.unwrap();
         assert_eq!(cost(), [4, 3, 0], "its first change");
     });
 }
@@ -186,16 +208,16 @@ fn a_flush_also_writes_the_record_and_checksums() {
         .with_new_layout(ArchiveLayout::V1);
     let flush = async |last| {
         let row = SessionRow { last_seq: Seq(last), ..row("ses") };
-        let record = RecordDocument::new(life(&row), &row, last.to_le_bytes().into());
-        archive.write(&life(&row), &row, &lines(1, last)).await.unwrap();
-        deletion_steps::end_turn(&archive, &life(&row), Some(&record)).await.unwrap();
+        let record = RecordDocument::new(incarnation(&row), &row, last.to_le_bytes().into());
+        archive.write(&incarnation(&row), &row, &lines(1, last)).await.unwrap();
+        deletion_steps::end_turn(&archive, &incarnation(&row), Some(&record)).await.unwrap();
         requests.replace([0; 3])
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         archive.identify(None).await.unwrap();
         flush(10).await;
-        assert_eq!(flush(20).await, [2, 2, 0], "events, the record, and a look for a mark");
+        assert_eq!(flush(20).await, [2, 2, 0], "events, the record, and a look for a tombstone");
         assert_eq!(flush(260).await, [3, 4, 0], "also a checksum, and the next object");
     });
 }
@@ -205,7 +227,8 @@ fn b22_a_write_that_always_conflicts_fails_after_some_attempts() {
     let directory = TempDir::in_memory();
     let archive = Objects::new(Conflicting(Directory::new(directory.path())), 4);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let written = runtime.block_on(archive.write(&life(&row("ses")), &row("ses"), &lines(1, 10)));
+    let written =
+        runtime.block_on(archive.write(&incarnation(&row("ses")), &row("ses"), &lines(1, 10)));
     let Err(ArchiveError::Transient(text)) = written else { panic!("{written:?}") };
     assert!(text.starts_with("4 writes of events/"), "{text}");
 }

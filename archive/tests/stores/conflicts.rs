@@ -1,6 +1,6 @@
 //! Archives that hold other data, or were deleted.
 
-use archive::ArchiveError;
+use archive::{ArchiveError, Conflict};
 use model::api::Event;
 use model::ids::{Seq, SessionId};
 
@@ -20,7 +20,7 @@ fn another_event_in_the_same_place(place: &TestArchive) {
     let mut others = written.clone();
     others[258] = event(259, "{}");
     for client in [&client, &place.open()] {
-        let conflict = Err(ArchiveError::Conflict(Seq(259)));
+        let conflict = Err(ArchiveError::Conflict(Conflict::Event(Seq(259))));
         assert_eq!(client.perform(write(&row, 257, &others[256..])), conflict);
         assert_eq!(client.perform(write(&row, 259, &others[258..])), conflict);
         assert_eq!(client.status().conflicts, [SessionId::new("ses_conflict").unwrap()]);

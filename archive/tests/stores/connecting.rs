@@ -20,7 +20,8 @@ fn connects_with(url: &str, more: &[(&str, &str)]) -> Result<(), String> {
     let environment: BTreeMap<String, String> =
         environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let settings = ArchiveSettings::read(&environment).map_err(|problem| problem.to_string())?;
-    Browser::new(&settings)?.id().map(drop)
+    Browser::new(&settings)?.id()?;
+    Ok(())
 }
 
 /// Tries connection strings. `*` stands for user, password and server; each has its expected

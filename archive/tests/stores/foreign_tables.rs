@@ -4,7 +4,7 @@ use archive::DatabaseFault;
 use model::ids::Seq;
 
 use crate::place::{
-    CLUSTER, DELETED_AT, Kind, TestArchive, check, events, life, row, until, write,
+    CLUSTER, DELETED_AT, Kind, TestArchive, check, events, incarnation, row, until, write,
 };
 
 const LOGINS: &str = "create table sessions (id varchar(255) primary key, payload text not null);
@@ -63,8 +63,11 @@ fn neither_a_server_nor_a_command_uses_them() {
         assert!(why.starts_with(subject) && why.contains("schema of its own"), "{why}");
         let written = place.start(CLUSTER).perform(write(&row("trip"), 1, &events(1, 3)));
         assert_eq!(written.unwrap_err().to_string(), why);
-        assert_eq!(browser.sessions(None).unwrap_err(), why);
-        assert_eq!(browser.erase(&life(&row("trip")), DELETED_AT).unwrap_err(), why);
+        assert_eq!(browser.sessions(None).unwrap_err().to_string(), why);
+        assert_eq!(
+            browser.erase(&incarnation(&row("trip")), DELETED_AT).unwrap_err().to_string(),
+            why
+        );
         assert_eq!(columns(&place), before);
     }
 }
@@ -115,7 +118,10 @@ fn an_existing_archive_among_them_is_refused_until_it_moves() {
     assert!(why.starts_with("the tables sessions, messages were apparently not"), "{why}");
     let written = place.start(CLUSTER).perform(write(&row("trip"), 1, &events(1, 3)));
     assert_eq!(written.unwrap_err().to_string(), why);
-    assert_eq!(place.browse().erase(&life(&row("trip")), DELETED_AT).unwrap_err(), why);
+    assert_eq!(
+        place.browse().erase(&incarnation(&row("trip")), DELETED_AT).unwrap_err().to_string(),
+        why
+    );
     assert_eq!(place.query("select title from sessions where id = 'trip'"), "Rome");
 
     let page = include_str!("../../../docs/operating/archive.md");

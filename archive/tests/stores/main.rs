@@ -13,7 +13,7 @@ mod deletions;
 mod encodings;
 mod events;
 mod foreign_tables;
-mod lives;
+mod incarnations;
 mod owners;
 mod packed;
 mod place;

@@ -3,7 +3,9 @@
 use archive::{ArchiveError, Ownership};
 use model::archived::EraseStep;
 
-use crate::place::{CLUSTER, DELETED_AT, TestArchive, check, events, life, row, until, write};
+use crate::place::{
+    CLUSTER, DELETED_AT, TestArchive, check, events, incarnation, row, until, write,
+};
 
 crate::everywhere! {
     another_cluster_only_reads_until_it_is_given_the_archive
@@ -18,7 +20,7 @@ fn another_cluster_only_reads_until_it_is_given_the_archive(place: &TestArchive)
     until("it is rejected", || other.status().ownership == Ownership::Rejected { owner: CLUSTER });
     let what = EraseStep::Objects { archive, deleted_at: DELETED_AT };
     let written = other.perform(write(&row, 4, &events(4, 6))).map(drop);
-    for outcome in [written, other.forget(life(&crate::place::row("deleted")), what)] {
+    for outcome in [written, other.forget(incarnation(&crate::place::row("deleted")), what)] {
         assert!(matches!(outcome, Err(ArchiveError::NotOwner(_))), "{outcome:?}");
     }
     check(&other.read(&row, 1, 3), 1, &events(1, 3));

@@ -1,7 +1,7 @@
 //! The layout `packed`, in a directory and in a bucket.
 
-use archive::packed::part::{LifePart, SessionState};
-use archive::{ArchiveError, ArchiveResult, Layout, Writer};
+use archive::packed::part::{Part, SessionState};
+use archive::{ArchiveError, ArchiveResult, Capabilities, Layout, Writer};
 use bytes::Bytes;
 use model::api::{Event, SessionRow};
 use model::archived::{EraseStep, Point};
@@ -9,7 +9,7 @@ use model::ids::{Micros, Seq};
 use objects::formats::{Line, SessionDocument};
 
 use crate::place::{
-    CLUSTER, Client, DELETED_AT, Read, TestArchive, check, event, events, life, row, until,
+    CLUSTER, Client, DELETED_AT, Read, TestArchive, check, event, events, incarnation, row, until,
 };
 
 macro_rules! in_objects {
@@ -33,18 +33,25 @@ fn open(place: &TestArchive) -> Client {
     let mut settings = place.settings();
     settings.layout = Some(model::config::ArchiveLayout::Packed);
     let client = Client::start(&settings, CLUSTER);
-    until("it has switched", || client.status().layout.is_some_and(|it| it != Layout::V1));
+    until("it has switched", || client.status().can(Capabilities::takes_parts));
     client
 }
 
 /// The events after `base`. The record holds the number of the last one.
-fn part(row: &SessionRow, base: Point, events: &[Bytes]) -> LifePart {
+fn part(row: &SessionRow, base: Point, events: &[Bytes]) -> Part {
     let seqs = (base.seq.0 + 1..).map(Seq);
     let lines = seqs.zip(events).map(|(seq, json)| Line::of_event(seq, json.clone())).collect();
     let record = Some((base.seq.0 + events.len() as u64).to_le_bytes().into());
     let (document, updated_at) = (SessionDocument::of(row, 0), row.updated_at);
     let state = SessionState { document, context: None, record, updated_at };
-    LifePart { life: life(row), state, captured_at: updated_at, base, lines, marks: None }
+    Part {
+        incarnation: incarnation(row),
+        state,
+        captured_at: updated_at,
+        base,
+        lines,
+        tombstones: None,
+    }
 }
 
 fn store(client: &Client, row: &SessionRow, base: Point, events: &[Bytes]) -> Point {
@@ -53,15 +60,20 @@ fn store(client: &Client, row: &SessionRow, base: Point, events: &[Bytes]) -> Po
     client.perform(async move |worker| worker.put_object(archive, part).await).unwrap().unwrap()
 }
 
-fn pack(client: &Client, parts: &[LifePart]) -> Option<String> {
+fn pack(client: &Client, parts: &[Part]) -> Option<String> {
     let archive = client.archive();
-    let frames = Vec::from_iter(parts.iter().map(LifePart::encode));
+    let frames = Vec::from_iter(parts.iter().map(Part::encode));
     client.perform(async move |worker| worker.put_pack(archive, &frames, DELETED_AT).await).unwrap()
 }
 
 fn read(client: &Client, row: &SessionRow, stored: Point, first: u64) -> ArchiveResult<Vec<Event>> {
     let seqs = Seq(first)..=stored.seq;
-    client.perform_read(&Read { archive: None, life: life(row), stored: Some(stored), seqs })
+    client.perform_read(&Read {
+        archive: None,
+        incarnation: incarnation(row),
+        stored: Some(stored),
+        seqs,
+    })
 }
 
 /// Reads a history from `first` to its end.
@@ -88,7 +100,7 @@ fn events_and_ids_of_every_kind_come_back(place: &TestArchive) {
         check_history(&client, &row, stored, 1, &written);
         check_history(&client, &row, stored, 500, &written[499..]);
         assert_eq!(place.browse().verify(&row.id), Ok(Vec::new()));
-        client.erase(life(&row));
+        client.erase(incarnation(&row));
         assert!(read(&client, &row, stored, 1).is_err(), "{id}");
     }
 }
@@ -120,12 +132,12 @@ fn an_erasure_waits_for_the_packs(place: &TestArchive) {
     let (client, deleted, living) = (open(place), row("deleted"), row("living"));
     let parts = [&deleted, &living].map(|row| part(row, Point::default(), &events(1, 3)));
     let key = pack(&client, &parts).unwrap();
-    client.erase(life(&deleted));
+    client.erase(incarnation(&deleted));
     assert_eq!(place.browse().sessions(None).unwrap().rows, std::slice::from_ref(&living));
     let finish = || {
         let (archive, deleted_at) = (client.archive(), Some(DELETED_AT));
         let what = EraseStep::All { archive, deleted_at, waited_micros: 0 };
-        client.forget(life(&deleted), what)
+        client.forget(incarnation(&deleted), what)
     };
     assert!(matches!(finish(), Err(ArchiveError::PacksRemain(_))));
     store(&client, &living, Point::default(), &events(1, 3));
@@ -137,11 +149,11 @@ fn an_erasure_waits_for_the_packs(place: &TestArchive) {
 
 fn erased_sessions_make_no_pack(place: &TestArchive) {
     let (client, deleted) = (open(place), row("deleted"));
-    client.erase(life(&deleted));
+    client.erase(incarnation(&deleted));
     assert_eq!(pack(&client, &[part(&deleted, Point::default(), &events(1, 3))]), None);
 }
 
-/// After the restore of a backup, one life goes on with other events.
+/// After the restore of a backup, one incarnation goes on with other events.
 fn a_reader_gets_its_own_history(place: &TestArchive) {
     let (client, row) = (open(place), row("chat"));
     let backup = store(&client, &row, Point::default(), &events(1, 3));
@@ -150,7 +162,7 @@ fn a_reader_gets_its_own_history(place: &TestArchive) {
     for (end, events) in ends.into_iter().zip(&histories) {
         check_history(&open(place), &row, end, 4, events);
     }
-    let refused = place.browse().attachment(&row.id).unwrap_err();
+    let refused = place.browse().attachment(&row.id).unwrap_err().to_string();
     assert!(refused.contains("two different histories"), "{refused}");
 }
 

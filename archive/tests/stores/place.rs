@@ -140,18 +140,18 @@ impl TestArchive {
         }
     }
 
-    /// Writes a session's first events as a node that sees no deletion marks.
-    pub(crate) fn write_past_marks(&self, row: &SessionRow, events: &[Bytes]) {
-        self.move_marks("deletions", "hidden");
+    /// Writes a session's first events as a node that sees no deletion tombstones.
+    pub(crate) fn write_past_tombstones(&self, row: &SessionRow, events: &[Bytes]) {
+        self.move_tombstones("deletions", "hidden");
         self.start(CLUSTER).write(row, 1, events);
-        self.move_marks("hidden", "deletions");
+        self.move_tombstones("hidden", "deletions");
     }
 
-    fn move_marks(&self, from: &str, to: &str) {
+    fn move_tombstones(&self, from: &str, to: &str) {
         match self.kind {
             Kind::Local => {
                 let root = self.directory.path().join("a");
-                fs::rename(root.join(from), root.join(to)).expect("there are marks");
+                fs::rename(root.join(from), root.join(to)).expect("there are tombstones");
             }
             Kind::S3 => {
                 let [from, to] = [from, to].map(|folder| format!("{}/{folder}", self.name));
@@ -201,7 +201,7 @@ impl<T, F: AsyncFnOnce(&Worker) -> ArchiveResult<T> + Send + 'static> Operation<
 #[derive(Clone)]
 pub(crate) struct Read {
     pub(crate) archive: Option<ArchiveId>,
-    pub(crate) life: NumberedLife,
+    pub(crate) incarnation: NumberedLife,
     pub(crate) stored: Option<Point>,
     pub(crate) seqs: RangeInclusive<Seq>,
 }
@@ -237,8 +237,8 @@ impl Client {
         })
     }
 
-    pub(crate) fn forget(&self, life: NumberedLife, what: EraseStep) -> ArchiveResult<()> {
-        self.perform(async move |worker| worker.erase_step(&life, &what).await)
+    pub(crate) fn forget(&self, incarnation: NumberedLife, what: EraseStep) -> ArchiveResult<()> {
+        self.perform(async move |worker| worker.erase_step(&incarnation, &what).await)
     }
 
     pub(crate) fn sweep(
@@ -255,13 +255,15 @@ impl Client {
         row: &SessionRow,
         events: Vec<Event>,
     ) -> ArchiveResult<()> {
-        let life = life(row);
-        self.perform(async move |worker| worker.compare(archive, &life, None, events).await)
+        let incarnation = incarnation(row);
+        self.perform(async move |worker| worker.compare(archive, &incarnation, None, events).await)
     }
 
     pub(crate) fn read_once(&self, read: Read) -> ArchiveResult<Vec<Event>> {
-        let Read { archive, life, stored, seqs } = read;
-        self.perform(async move |worker| worker.read(archive, (&life, stored), seqs, None).await)
+        let Read { archive, incarnation, stored, seqs } = read;
+        self.perform(async move |worker| {
+            worker.read(archive, (&incarnation, stored), seqs, None).await
+        })
     }
 
     /// Repeats a read that has timed out: the archiver allows it four seconds, which include a new
@@ -298,10 +300,10 @@ impl Client {
         events
     }
 
-    /// Marks a life as deleted, and erases it.
-    pub(crate) fn erase(&self, life: NumberedLife) {
+    /// Writes the tombstone of an incarnation, and erases the incarnation.
+    pub(crate) fn erase(&self, incarnation: NumberedLife) {
         let what = EraseStep::Objects { archive: self.archive(), deleted_at: DELETED_AT };
-        assert_eq!(self.forget(life, what), Ok(()));
+        assert_eq!(self.forget(incarnation, what), Ok(()));
     }
 
     pub(crate) fn archive(&self) -> ArchiveId {
@@ -319,11 +321,11 @@ pub(crate) fn write(
     first: u64,
     events: &[Bytes],
 ) -> impl Operation<(ArchiveId, Seq)> + use<> {
-    write_as(life(row), row, first, events)
+    write_as(incarnation(row), row, first, events)
 }
 
 pub(crate) fn write_as(
-    life: NumberedLife,
+    incarnation: NumberedLife,
     row: &SessionRow,
     first: u64,
     events: &[Bytes],
@@ -331,19 +333,19 @@ pub(crate) fn write_as(
     let row = row.clone();
     let line = |(seq, json): (u64, &Bytes)| Line::of_event(Seq(seq), json.clone());
     let lines: Vec<Line> = (first..).zip(events).map(line).collect();
-    async move |worker: &Worker| worker.write_events(&life, &row, &lines).await
+    async move |worker: &Worker| worker.write_events(&incarnation, &row, &lines).await
 }
 
 pub(crate) fn put(row: &SessionRow) -> impl Operation<()> + use<> {
     let row = row.clone();
-    async move |worker: &Worker| worker.write_session(&life(&row), &row, None).await
+    async move |worker: &Worker| worker.write_session(&incarnation(&row), &row, None).await
 }
 
-pub(crate) fn end_turn(life: NumberedLife, record: RecordDocument) -> impl Operation<()> {
-    async move |worker: &Worker| worker.end_turn(&life, Some(&record)).await
+pub(crate) fn end_turn(incarnation: NumberedLife, record: RecordDocument) -> impl Operation<()> {
+    async move |worker: &Worker| worker.end_turn(&incarnation, Some(&record)).await
 }
 
-pub(crate) fn life(row: &SessionRow) -> NumberedLife {
+pub(crate) fn incarnation(row: &SessionRow) -> NumberedLife {
     NumberedLife::of(row, 0)
 }
 
@@ -357,7 +359,12 @@ pub(crate) fn until(what: &str, is_so: impl Fn() -> bool) {
 }
 
 pub(crate) fn read(row: &SessionRow, first: u64, last: u64) -> Read {
-    Read { archive: None, life: life(row), stored: None, seqs: Seq(first)..=Seq(last) }
+    Read {
+        archive: None,
+        incarnation: incarnation(row),
+        stored: None,
+        seqs: Seq(first)..=Seq(last),
+    }
 }
 
 /// 2026-01-01T00:00:00Z.

@@ -2,14 +2,14 @@
 
 use std::thread;
 
-use archive::{ArchiveError, Ownership, RecordDocument};
+use archive::{ArchiveError, Conflict, Ownership, RecordDocument};
 use model::api::SessionRow;
 use model::ids::{Micros, Seq};
 use services::{PgBouncer, Postgres};
 
 use crate::place::{
-    CLUSTER, Client, DELETED_AT, Kind, TestArchive, check, end_turn, event, events, life, put,
-    read, row, until, write,
+    CLUSTER, Client, DELETED_AT, Kind, TestArchive, check, end_turn, event, events, incarnation,
+    put, read, row, until, write,
 };
 
 fn start(place: &TestArchive) -> Client {
@@ -185,9 +185,7 @@ fn a_changed_row_is_refused_and_one_without_a_checksum_is_read() {
         let outcome = start(&place).perform_read(&read(&row, 1, 6));
         let Err(why) = outcome else { panic!("{change}: {outcome:?}") };
         assert!(why.to_string().contains(&format!("event {seq} of chat is damaged")), "{why}");
-        assert!(
-            place.browse().events(&row.id, Seq(1)).is_err_and(|error| error == why.to_string())
-        );
+        assert!(place.browse().events(&row.id, Seq(1)).is_err_and(|error| error == why));
     }
 }
 
@@ -206,7 +204,7 @@ fn a_long_session_is_erased_in_batches() {
          create trigger note after delete on events referencing old table as gone
             execute function note()",
     );
-    client.erase(life(&row("long")));
+    client.erase(incarnation(&row("long")));
     assert_eq!(place.query("select max(size), sum(size) from batches"), "100|950");
     assert_eq!(place.query("select id, (select count(*) from events) from sessions"), "other|3");
 }
@@ -233,7 +231,7 @@ fn an_erasure_waits_for_an_insert_that_has_begun() {
         );
         scope.spawn(|| writer.perform(write(&row, 4, &events(4, 6))));
         until("the insert waits", || waiting() == "1");
-        scope.spawn(|| leader.erase(life(&row)));
+        scope.spawn(|| leader.erase(incarnation(&row)));
         until("the erasure waits too", || waiting() == "2");
         drop(blocker);
     });
@@ -264,8 +262,8 @@ fn many_sessions_share_a_transaction() {
     client.perform_together(rows.iter().map(rename));
     check("sessions where title = id");
     let end = |row| {
-        let record = RecordDocument::new(life(row), row, [1].into());
-        end_turn(life(row), record)
+        let record = RecordDocument::new(incarnation(row), row, [1].into());
+        end_turn(incarnation(row), record)
     };
     client.perform_together(rows.iter().map(end));
     check("sessions where 0 < strpos(record_json, id)");
@@ -278,7 +276,7 @@ fn a_refused_session_does_not_affect_its_batch() {
     let client = start(&place);
     let ids = ["first", "second", "deleted", "differs", "invalid", "last"];
     let archive = ids.map(|id| client.write(&row(id), 1, &events(1, 1)).0)[0];
-    client.erase(life(&row("deleted")));
+    client.erase(incarnation(&row("deleted")));
     let invalid = r#"{"seq":2,"type":"t","payload":{},"inserted_at":"then"}"#;
     let jobs = ids.map(|id| match id {
         "differs" => write(&row(id), 1, &[event(1, "{}")]),
@@ -287,8 +285,8 @@ fn a_refused_session_does_not_affect_its_batch() {
     });
     for (id, outcome) in ids.into_iter().zip(start(&place).perform_together(jobs)) {
         match id {
-            "deleted" => assert_eq!(outcome, Err(ArchiveError::Conflict(Seq(0)))),
-            "differs" => assert_eq!(outcome, Err(ArchiveError::Conflict(Seq(1)))),
+            "deleted" => assert_eq!(outcome, Err(ArchiveError::Conflict(Conflict::Incarnation))),
+            "differs" => assert_eq!(outcome, Err(ArchiveError::Conflict(Conflict::Event(Seq(1))))),
             "invalid" => assert!(matches!(outcome, Err(ArchiveError::BadData(_))), "{outcome:?}"),
             _ => assert_eq!(outcome, Ok((archive, Seq(3)))),
         }
@@ -314,17 +312,17 @@ fn a_command_retries_a_statement_whose_connection_breaks() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_sweep_passes_all_pages_of_marks() {
+fn a_sweep_passes_all_pages_of_tombstones() {
     let place = TestArchive::new(Kind::Postgres);
     let (client, browser) = (start(&place), place.browse());
     let last = row("chat 999");
     client.write(&last, 1, &events(1, 3));
     for number in 0..1_010 {
-        browser.erase(&life(&row(&format!("chat {number}"))), DELETED_AT).unwrap();
+        browser.erase(&incarnation(&row(&format!("chat {number}"))), DELETED_AT).unwrap();
     }
     assert_eq!(browser.all_deletions().unwrap().len(), 1_010);
     // 0.2.0 checked no row when it inserted events, and may have left such orphans.
-    place.write_past_marks(&last, &events(1, 3));
+    place.write_past_tombstones(&last, &events(1, 3));
     place.query("delete from sessions");
     let sweep = |after| client.sweep(Micros(0), after);
     let Ok(after @ Some(_)) = sweep(None) else { panic!("there are two pages") };
@@ -354,8 +352,8 @@ fn tables_of_the_last_release_work_without_a_migration() {
     let place = place.with("MIGRATE_ON_BOOT", "false");
     let client = start(&place);
     let end_turn = || {
-        let record = RecordDocument::new(life(&kept), &kept, [1].into());
-        let outcome = client.perform(end_turn(life(&kept), record));
+        let record = RecordDocument::new(incarnation(&kept), &kept, [1].into());
+        let outcome = client.perform(end_turn(incarnation(&kept), record));
         assert_eq!(outcome, Ok(()));
         place.browse().record(&kept.id).unwrap()
     };
@@ -363,7 +361,7 @@ fn tables_of_the_last_release_work_without_a_migration() {
     assert_eq!(end_turn(), None);
     check(&client.read(&kept, 1, 6), 1, &events(1, 6));
     client.write(&deleted, 1, &events(1, 3));
-    client.erase(life(&deleted));
+    client.erase(incarnation(&deleted));
     assert_eq!(place.browse().sessions(None).unwrap().rows, std::slice::from_ref(&kept));
     assert_eq!(place.query("select count(*) from events"), "6");
 

@@ -4,7 +4,7 @@ use archive::RecordDocument;
 use model::api::SessionRow;
 use model::ids::Seq;
 
-use crate::place::{TestArchive, end_turn, events, life, row};
+use crate::place::{TestArchive, end_turn, events, incarnation, row};
 
 crate::everywhere! {
     the_newest_record_stays
@@ -21,8 +21,8 @@ fn the_newest_record_stays(place: &TestArchive) {
         (&leader, 5, b"change", (5, b"change")),
     ] {
         let state = SessionRow { last_seq: Seq(last), ..row.clone() };
-        let record = RecordDocument::new(life(&row), &state, bytes[..].into());
-        let outcome = client.perform(end_turn(life(&row), record));
+        let record = RecordDocument::new(incarnation(&row), &state, bytes[..].into());
+        let outcome = client.perform(end_turn(incarnation(&row), record));
         assert_eq!(outcome, Ok(()));
         assert_eq!(place.browse().record(&row.id), Ok(Some((Seq(kept.0), kept.1[..].into()))));
     }

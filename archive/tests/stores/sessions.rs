@@ -1,12 +1,12 @@
 //! Sessions are archived apart from their events, and updated after each change.
 
-use archive::{ArchiveError, ArchiveResult, Writer};
+use archive::{ArchiveError, ArchiveResult, Conflict, Writer};
 use model::api::SessionRow;
 use model::context::{Compacted, Config, Kind, PartTypes, Policy, Replaced, SkipParts};
 use model::history::{ContextState, ImportedContext, WindowEntry};
 use model::ids::Seq;
 
-use crate::place::{Client, TestArchive, events, life, row};
+use crate::place::{Client, TestArchive, events, incarnation, row};
 
 crate::everywhere! {
     b22_b23_a_session_follows_its_changes
@@ -54,7 +54,7 @@ fn another_session_of_the_same_id(place: &TestArchive) {
     let mut ours = theirs.clone();
     ours.created_at.0 += 60_000_000;
     ours.updated_at = ours.created_at;
-    assert_eq!(put(&client, &ours), Err(ArchiveError::Conflict(Seq(0))));
+    assert_eq!(put(&client, &ours), Err(ArchiveError::Conflict(Conflict::Incarnation)));
     assert_eq!(found(place), [theirs]);
 }
 
@@ -91,8 +91,9 @@ fn a_context_is_there_with_its_settings(place: &TestArchive) {
     let put = |row: &SessionRow, context: &ContextState| {
         let row = row.clone();
         let context = context.clone();
-        let outcome = client
-            .perform(async move |it| it.write_session(&life(&row), &row, Some(&context)).await);
+        let outcome = client.perform(async move |it| {
+            it.write_session(&incarnation(&row), &row, Some(&context)).await
+        });
         assert_eq!(outcome, Ok(()));
     };
     let there = || place.browse().context(&self::row("ctx").id).unwrap().unwrap().into_state();

@@ -165,12 +165,12 @@ impl Node for Core<'_> {
         self.on_core(async move |gateway| gateway.unarchived_of_cores(is_own, request).await).await
     }
 
-    async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool {
-        self.on_core(async move |gateway| gateway.mark_archived(archive, marks).await).await
+    async fn mark_archived(&self, archive: ArchiveId, watermarks: Vec<LifeMark>) -> bool {
+        self.on_core(async move |gateway| gateway.mark_archived(archive, watermarks).await).await
     }
 
-    async fn mark_packed(&self, archive: ArchiveId, marks: Vec<PackedMark>) -> bool {
-        self.on_core(async move |gateway| gateway.mark_packed(archive, marks).await).await
+    async fn mark_packed(&self, archive: ArchiveId, watermarks: Vec<PackedMark>) -> bool {
+        self.on_core(async move |gateway| gateway.mark_packed(archive, watermarks).await).await
     }
 
     async fn needs_room(&self) -> bool {

@@ -58,7 +58,7 @@ impl Backlog {
             erase_error: status.erase_error,
             advice: status.advice,
             lasts: SystemClock.now() - status.since,
-            takes_whole_objects: status.conditional == Some(false),
+            takes_whole_objects: status.capabilities.is_some_and(|it| !it.has_conditional_writes),
             pending: self.sum(),
             refused: status.conflicts,
         }

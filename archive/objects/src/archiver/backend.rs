@@ -1,20 +1,29 @@
 //! What the worker needs of an archive beyond [`Store`].
 
 use bytes::Bytes;
+use model::limits::ARCHIVE_WRITES_AT_ONCE;
 
 use crate::bucket::{Bucket, Only};
 use crate::error::ArchiveResult;
 use crate::formats::keys;
 use crate::objects::Objects;
-use crate::store::Store;
+use crate::packed::PackedLayout;
+use crate::store::{Browse, Store};
 
-/// A store that may have the layout `packed`.
+/// The store of a node.
 #[expect(async_fn_in_trait, reason = "a future stays on the thread that created it")]
-pub trait Backend: Store {
+pub trait Backend: Store + Browse {
     type Bucket: Bucket;
 
-    /// `None` for a database.
-    fn objects(&self) -> Option<&Objects<Self::Bucket>>;
+    /// Where the store keeps parts; `None` if it can never take any. Another node may have written
+    /// some before this node's [`Capabilities`](crate::store::Capabilities) show that.
+    fn parts(&self) -> Option<&PackedLayout<Self::Bucket>>;
+
+    /// Has the store take parts from now on, if it can. Nodes follow at their next check.
+    async fn switch_to_parts(&self) -> ArchiveResult<()>;
+
+    /// The writes that one thread of the archiver may have in flight.
+    fn writes_at_once(&self) -> usize;
 
     /// Fails if the store refuses this node's writes, and changes no data. Each node has its own
     /// number as `prober`.
@@ -34,8 +43,16 @@ pub trait Backend: Store {
 impl<B: Bucket> Backend for Objects<B> {
     type Bucket = B;
 
-    fn objects(&self) -> Option<&Objects<B>> {
-        Some(self)
+    fn parts(&self) -> Option<&PackedLayout<B>> {
+        Some(self.packed_layout())
+    }
+
+    async fn switch_to_parts(&self) -> ArchiveResult<()> {
+        self.switch_to_packed().await
+    }
+
+    fn writes_at_once(&self) -> usize {
+        ARCHIVE_WRITES_AT_ONCE
     }
 
     async fn probe_write(&self, prober: u64) -> ArchiveResult<()> {

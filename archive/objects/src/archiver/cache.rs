@@ -15,8 +15,8 @@ use crate::formats::{Line, chunk, keys};
 /// The size of an entry without its events and its session's id.
 const ENTRY_BYTES: usize = 192;
 
-/// A life, and the first seq of the 256 events. A node that has left a group misses its deletions,
-/// so the cache may still hold an earlier life of an id when the group returns.
+/// An incarnation, and the first seq of the 256 events. A node that has left a group misses its
+/// deletions, so the cache may still hold an earlier incarnation of an id when the group returns.
 type Key = (NumberedLife, Seq);
 
 /// Events in memory, within a budget.
@@ -52,8 +52,8 @@ impl ReadCache {
     }
 
     /// Consecutive events of the same 256 that include `seq`; none if the cache lacks that event.
-    pub(crate) fn get(&mut self, life: &NumberedLife, seq: Seq, now: Duration) -> Vec<Line> {
-        let entry = self.entries.get_mut(&key(life, seq));
+    pub(crate) fn get(&mut self, incarnation: &NumberedLife, seq: Seq, now: Duration) -> Vec<Line> {
+        let entry = self.entries.get_mut(&key(incarnation, seq));
         let Some(entry) = entry.filter(|it| it.first <= seq && seq <= it.last) else {
             return Vec::new();
         };
@@ -68,25 +68,26 @@ impl ReadCache {
     }
 
     /// How many events lie between `seq` and the next cached one.
-    pub(crate) fn missing_after(&self, life: &NumberedLife, seq: Seq) -> u64 {
-        let mut later = self.entries.range(key(life, seq)..=(life.clone(), Seq(u64::MAX)));
+    pub(crate) fn missing_after(&self, incarnation: &NumberedLife, seq: Seq) -> u64 {
+        let mut later =
+            self.entries.range(key(incarnation, seq)..=(incarnation.clone(), Seq(u64::MAX)));
         let next = later.find(|(_, entry)| seq < entry.last);
         next.map_or(u64::MAX, |(_, entry)| entry.first.0.saturating_sub(seq.0 + 1))
     }
 
     /// The same for the previous cached event.
-    pub(crate) fn missing_before(&self, life: &NumberedLife, seq: Seq) -> u64 {
-        let mut earlier = self.entries.range(key(life, Seq(1))..=key(life, seq));
+    pub(crate) fn missing_before(&self, incarnation: &NumberedLife, seq: Seq) -> u64 {
+        let mut earlier = self.entries.range(key(incarnation, Seq(1))..=key(incarnation, seq));
         let previous = earlier.rfind(|(_, entry)| entry.first < seq);
         previous.map_or(u64::MAX, |(_, entry)| seq.0.saturating_sub(entry.last.0 + 1))
     }
 
     /// Stores consecutive events of the same 256, at least one. Other events of those 256 stay only
     /// if they adjoin the new ones.
-    pub(crate) fn put(&mut self, life: &NumberedLife, new: &[Line], now: Duration) {
-        let key = key(life, new[0].seq);
+    pub(crate) fn put(&mut self, incarnation: &NumberedLife, new: &[Line], now: Duration) {
+        let key = key(incarnation, new[0].seq);
         let known = self.entries.get(&key).map(|entry| entry.first);
-        let known = known.map(|first| self.get(life, first, now)).unwrap_or_default();
+        let known = known.map(|first| self.get(incarnation, first, now)).unwrap_or_default();
         let before = &known[..known.partition_point(|line| line.seq < new[0].seq)];
         let after = &known[known.partition_point(|line| line.seq <= new[new.len() - 1].seq)..];
         let lines = chunk::run_around([before, new, after].concat(), new[0].seq);
@@ -102,7 +103,7 @@ impl ReadCache {
             Packed::Plain(body) => body.len(),
             Packed::Compressed(packed) => packed.len(),
         };
-        let bytes = (held + life.session().as_str().len() + ENTRY_BYTES) as u64;
+        let bytes = (held + incarnation.session().as_str().len() + ENTRY_BYTES) as u64;
         self.remove(&key);
         if self.settings.bytes_max < bytes {
             return;
@@ -122,8 +123,8 @@ impl ReadCache {
     }
 
     /// Removes the events of a session.
-    pub(crate) fn forget(&mut self, life: &NumberedLife) {
-        self.retain(|(owner, _), _| owner != life);
+    pub(crate) fn forget(&mut self, incarnation: &NumberedLife) {
+        self.retain(|(owner, _), _| owner != incarnation);
     }
 
     pub(crate) fn clear_for(&mut self, archive: ArchiveId) {
@@ -172,6 +173,6 @@ impl ReadCache {
     }
 }
 
-fn key(life: &NumberedLife, seq: Seq) -> Key {
-    (life.clone(), keys::object_start(seq))
+fn key(incarnation: &NumberedLife, seq: Seq) -> Key {
+    (incarnation.clone(), keys::object_start(seq))
 }

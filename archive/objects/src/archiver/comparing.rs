@@ -12,14 +12,18 @@ use crate::store::Store;
 /// return it; `None` if all may leave.
 pub(crate) async fn first_to_keep(
     store: &impl Store,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     stored: Option<Point>,
     lines: &[Line],
 ) -> ArchiveResult<Option<Seq>> {
+    // Otherwise events could leave the node without a comparison.
+    assert!(!lines.is_empty(), "a comparison has events");
+    assert!(lines.is_sorted_by_key(|line| line.seq), "the events of a comparison are in order");
+
     let mut rest = lines;
     while let Some(first) = rest.first().map(|line| line.seq) {
         let some = &rest[..rest.partition_point(|line| line.seq <= keys::object_end(first))];
-        let found = match store.read(life, stored, first, some[some.len() - 1].seq).await {
+        let found = match store.read(incarnation, stored, first, some[some.len() - 1].seq).await {
             // Other sessions can still be evicted.
             Err(ArchiveError::Conflict(_) | ArchiveError::BadData(_)) => return Ok(Some(first)),
             found => found?,
@@ -31,5 +35,5 @@ pub(crate) async fn first_to_keep(
         }
         rest = later;
     }
-    Ok(if store.is_undisputed(life).await? { None } else { lines.first().map(|line| line.seq) })
+    Ok(if store.is_undisputed(incarnation).await? { None } else { Some(lines[0].seq) })
 }

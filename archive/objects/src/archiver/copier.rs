@@ -26,13 +26,13 @@ use crate::archiver::copying::{fail_turn, in_turns, unreadable};
 use crate::archiver::counting::{count_write, show_backlog};
 use crate::archiver::progress::{ObjectStep, Scope};
 use crate::archiver::round::Round;
-use crate::archiver::{Node, Writer};
+use crate::archiver::{Liveness, Node, Writer};
 use crate::bucket::REQUESTS_AT_ONCE;
 use crate::error::ArchiveError;
 use crate::formats::Line;
-use crate::packed::part::{self, Frame, LifePart, SessionState};
+use crate::packed::part::{self, Frame, Part, SessionState};
 
-/// Sessions that get their objects before the marks are replicated.
+/// Sessions that get their objects before the watermarks are replicated.
 const SESSIONS_PER_BATCH: usize = 1_024;
 /// Parts of a written pack that are recorded between two pauses.
 const PARTS_PER_SLICE: usize = 64;
@@ -83,8 +83,8 @@ pub(crate) struct Copier {
     adopt_at: Cell<Duration>,
     /// The wall-clock time of its first pack.
     began: OnceCell<Micros>,
-    /// Sessions from before that time that have no deletion mark.
-    unmarked: RefCell<BTreeSet<NumberedLife>>,
+    /// Sessions from before that time that have no deletion tombstone.
+    living: RefCell<BTreeSet<NumberedLife>>,
     /// Whether the present round has left events to a session's own objects.
     is_cut: Cell<bool>,
 }
@@ -99,8 +99,8 @@ struct Encoded {
 
 impl Copier {
     pub(crate) fn new(archive: ArchiveId, pace: Pace) -> Copier {
-        let (waiting, adopt_at, began, unmarked, is_cut) = Default::default();
-        Copier { archive, pace, waiting, adopt_at, began, unmarked, is_cut }
+        let (waiting, adopt_at, began, living, is_cut) = Default::default();
+        Copier { archive, pace, waiting, adopt_at, began, living, is_cut }
     }
 
     /// Writes the news of all sessions that its cores lead, as one pack unless it is very large.
@@ -150,53 +150,56 @@ impl Copier {
         session: UnarchivedRow,
         captured_at: Micros,
     ) -> Option<Encoded> {
-        let (life, last) = (session.numbered_life(), session.row.last_seq);
+        let (incarnation, last) = (session.numbered_life(), session.row.last_seq);
         let base = progress(&session).packed;
         let has_news = session.row_changed || base.seq < last;
         let leave_events = || self.is_cut.set(self.is_cut.get() || base.seq < last);
-        if !has_news || self.waiting.borrow().is_large(&life) {
+        if !has_news || self.waiting.borrow().is_large(&incarnation) {
             leave_events();
             return None;
         }
-        if !self.is_unmarked(node, &life).await {
+        if !self.is_living(node, &incarnation).await {
             return None;
         }
         let Some(lines) = read(node, &session, base.seq).await else {
-            fail_turn(node, &life, &unreadable());
+            fail_turn(node, &incarnation, &unreadable());
             return None;
         };
         // Nodes differ in what they have evicted to another archive. So a history that begins
-        // after such events begins with an object, whose mark tells all nodes where. A pack could
-        // not follow the objects from before the change either.
+        // after such events begins with an object, whose watermark tells all nodes where. A pack
+        // could not follow the objects from before the change either.
         let begins = !lines.is_empty() || session.progress.is_none();
         let begins_later = begins && base.digest == 0 && Seq(0) < base.seq;
         if begins_later || lines.last().is_some_and(|line| line.seq < last) {
-            self.waiting.borrow_mut().hurry(life, node.now(), true);
+            self.waiting.borrow_mut().hurry(incarnation, node.now(), true);
             leave_events();
             return None;
         }
         let sizes = lines.iter().map(|line| line.json.len()).collect();
         let state = SessionState::of(&session);
-        let part = LifePart { life, state, captured_at, base, lines, marks: None };
+        let part = Part { incarnation, state, captured_at, base, lines, tombstones: None };
         let frame = node.worker().encode(part).await.ok()?;
         Some(Encoded { frame, tenant: session.row.creator.tenant_id, sizes })
     }
 
-    /// Whether a session has no deletion mark. Only a backup can bring a marked session back, so a
-    /// session that is newer than the copier costs no request.
-    async fn is_unmarked(&self, node: &impl Node, life: &NumberedLife) -> bool {
-        let is_new = self.began.get().is_some_and(|began| *began < life.life.created_at);
-        if is_new || self.unmarked.borrow().contains(life) {
+    /// Whether a session has no deletion tombstone. Only a backup can bring a deleted session back,
+    /// so a session that is newer than the copier costs no request.
+    async fn is_living(&self, node: &impl Node, incarnation: &NumberedLife) -> bool {
+        let is_new = self.began.get().is_some_and(|began| *began < incarnation.life.created_at);
+        if is_new || self.living.borrow().contains(incarnation) {
             return true;
         }
-        let checked = node.writer().check_living(self.archive, life).await;
-        let is_unmarked = checked.inspect_err(|error| fail_turn(node, life, error)) == Ok(true);
-        let mut unmarked = self.unmarked.borrow_mut();
-        if ARCHIVE_WAITING_SESSIONS_MAX <= unmarked.len() {
-            unmarked.clear();
+        let checked = node.writer().check_living(self.archive, incarnation).await;
+        let is_living = checked.inspect_err(|error| fail_turn(node, incarnation, error))
+            == Ok(Liveness::Living);
+        let mut living = self.living.borrow_mut();
+        if ARCHIVE_WAITING_SESSIONS_MAX <= living.len() {
+            living.clear();
         }
-        unmarked.extend(is_unmarked.then(|| life.clone()));
-        is_unmarked
+        if is_living {
+            living.insert(incarnation.clone());
+        }
+        is_living
     }
 
     /// Returns false if the archive did not take the pack.
@@ -211,16 +214,17 @@ impl Copier {
         let error = put.as_ref().err().cloned();
         let pack = put.ok().map(|key| self.waiting.borrow_mut().begin_pack(key, now));
         // A late pack may hold sessions that were erased meanwhile, and must go soon.
-        let (is_late, mut marks) = (began + self.pace.late <= now, Vec::with_capacity(parts.len()));
+        let (is_late, mut watermarks) =
+            (began + self.pace.late <= now, Vec::with_capacity(parts.len()));
         for (count, Encoded { frame, tenant, sizes }) in (1..).zip(parts) {
             if !sizes.is_empty() {
                 count_write(&tenant, &sizes, pack.map(|_| sizes.len()), now - asked);
             }
-            end_turn(node, &frame.life, sizes.len(), error.as_ref());
+            end_turn(node, &frame.incarnation, sizes.len(), error.as_ref());
             if let Some(pack) = pack {
-                marks.push(mark(&frame.life, frame.name.end, false));
+                watermarks.push(watermark(&frame.incarnation, frame.name.end, false));
                 let bytes = sizes.iter().sum();
-                self.waiting.borrow_mut().add_part(pack, frame.life, bytes, now, is_late);
+                self.waiting.borrow_mut().add_part(pack, frame.incarnation, bytes, now, is_late);
             }
             if count % PARTS_PER_SLICE == 0 {
                 node.sleep(SLICE_PAUSE).await;
@@ -228,7 +232,7 @@ impl Copier {
         }
         let Some(pack) = pack else { return false };
         self.waiting.borrow_mut().end_pack(pack);
-        self.confirm_and_mark(node, marks).await;
+        self.confirm_and_replicate(node, watermarks).await;
         true
     }
 
@@ -240,43 +244,44 @@ impl Copier {
         let idle = if needs_room { idle.min(2 * interval) } else { idle };
         let due = Due { now: node.now(), idle, age };
         let sessions = self.waiting.borrow_mut().take(due, SESSIONS_PER_BATCH);
-        let (marks, is_cut) = (RefCell::new(Vec::new()), Cell::new(false));
+        let (watermarks, is_cut) = (RefCell::new(Vec::new()), Cell::new(false));
         let (stored, is_full) = (RefCell::new(Vec::new()), sessions.len() == SESSIONS_PER_BATCH);
-        let retry =
-            |life, news, pause| self.waiting.borrow_mut().retry(life, news, due.now + pause);
+        let retry = |incarnation, news, pause| {
+            self.waiting.borrow_mut().retry(incarnation, news, due.now + pause)
+        };
         let is_urgent = is_full || needs_room || sessions.iter().any(|(_, news)| news.is_urgent);
         let time = if is_urgent { Duration::ZERO } else { self.pace.spread() };
-        each(node, sessions.into(), time, async |(life, news)| {
-            let turn = ObjectStep::Turn { life: life.clone(), thread: thread(node) };
+        each(node, sessions.into(), time, async |(incarnation, news)| {
+            let turn = ObjectStep::Turn { incarnation: incarnation.clone(), thread: thread(node) };
             node.board().progress().begin_step(turn.clone(), node.now());
-            let storing = self.store(node, &life, news).await;
+            let storing = self.store(node, &incarnation, news).await;
             node.board().progress().end_step(&turn, node.now());
 
             match storing {
                 Storing::Covered => {}
-                Storing::Stored(mark) => {
-                    marks.borrow_mut().push(mark);
-                    stored.borrow_mut().push((life, news));
+                Storing::Stored(watermark) => {
+                    watermarks.borrow_mut().push(watermark);
+                    stored.borrow_mut().push((incarnation, news));
                 }
-                Storing::Cut(mark) => {
-                    marks.borrow_mut().push(mark);
+                Storing::Cut(watermark) => {
+                    watermarks.borrow_mut().push(watermark);
                     is_cut.set(true);
-                    self.waiting.borrow_mut().hurry(life.clone(), due.now, true);
-                    retry(life, news, Duration::ZERO);
+                    self.waiting.borrow_mut().hurry(incarnation.clone(), due.now, true);
+                    retry(incarnation, news, Duration::ZERO);
                 }
-                Storing::Failed => retry(life, news, self.pace.idle / 4),
+                Storing::Failed => retry(incarnation, news, self.pace.idle / 4),
             }
         })
         .await;
 
         let cleanup = ObjectStep::Cleanup { thread: thread(node) };
         node.board().progress().begin_step(cleanup.clone(), node.now());
-        let are_marked = self.confirm_and_mark(node, marks.take()).await;
-        if !are_marked {
+        let are_replicated = self.confirm_and_replicate(node, watermarks.take()).await;
+        if !are_replicated {
             stored
                 .take()
                 .into_iter()
-                .for_each(|(life, news)| retry(life, news, self.pace.idle / 4));
+                .for_each(|(incarnation, news)| retry(incarnation, news, self.pace.idle / 4));
         }
         let abandoned = node.now().saturating_sub(self.pace.orphan_age());
         let covered = self.waiting.borrow_mut().take_covered(abandoned);
@@ -286,22 +291,23 @@ impl Copier {
         let has_orphans = self.adopt_orphans(node).await;
         node.board().progress().end_step(&cleanup, node.now());
 
-        has_orphans || (are_marked && (is_full || is_cut.get()))
+        has_orphans || (are_replicated && (is_full || is_cut.get()))
     }
 
     /// Writes what a session's own objects lack, with its present state.
-    async fn store(&self, node: &impl Node, life: &NumberedLife, news: News) -> Storing {
+    async fn store(&self, node: &impl Node, incarnation: &NumberedLife, news: News) -> Storing {
         let began = node.now();
         let captured_at = node.wall();
-        let found = self.session(node, life.session()).await.filter(|found| {
-            (found.row.created_at, found.generation) == (life.life.created_at, life.generation)
+        let found = self.session(node, incarnation.session()).await.filter(|found| {
+            (found.row.created_at, found.generation)
+                == (incarnation.life.created_at, incarnation.generation)
         });
         let Some(session) = found else {
             // The packs of an expired session stay until it is deleted: it may return.
-            let is_deleted = self.is_deleted(node, life).await;
+            let is_deleted = self.is_deleted(node, incarnation).await;
             return if is_deleted { Storing::Covered } else { Storing::Failed };
         };
-        let (life, last) = (session.numbered_life(), session.row.last_seq);
+        let (incarnation, last) = (session.numbered_life(), session.row.last_seq);
         let packed = progress(&session).packed.seq;
         let (mut base, mut written) = (progress(&session).stored, None);
         if !news.is_in_packs() && session.progress.is_some() && base.seq == last {
@@ -310,7 +316,7 @@ impl Copier {
         // Another node has begun the history earlier. An adoption covers the packs.
         let is_begun =
             session.progress.is_some_and(|it| it.stored.seq < base.seq && base.seq < it.packed.seq);
-        if is_begun || !self.is_unmarked(node, &life).await {
+        if is_begun || !self.is_living(node, &incarnation).await {
             return Storing::Failed;
         }
         for _ in 0..OBJECTS_PER_TURN {
@@ -318,7 +324,9 @@ impl Copier {
             // Forks may still need the originals of a new redaction, which this object would hide.
             // Meanwhile the session is unavailable.
             let is_news = |line: &Line| line.is_redacted() && !session.redacted.contains(line.seq);
-            if lines.iter().any(is_news) && self.session(node, life.session()).await.is_none() {
+            if lines.iter().any(is_news)
+                && self.session(node, incarnation.session()).await.is_none()
+            {
                 break;
             }
             let is_last = lines.last().is_none_or(|line| line.seq == last);
@@ -327,8 +335,15 @@ impl Copier {
             // Events that a pack has were counted with it.
             let new = lines.iter().filter(|line| base.seq.max(packed) < line.seq);
             let sizes: Vec<usize> = new.map(|line| line.json.len()).collect();
-            let part =
-                LifePart { life: life.clone(), state, captured_at, base, lines, marks: None };
+            let written_seq = lines.last().map_or(base.seq, |line| line.seq);
+            let part = Part {
+                incarnation: incarnation.clone(),
+                state,
+                captured_at,
+                base,
+                lines,
+                tombstones: None,
+            };
             let asked = node.now();
             let put = node.writer().put_object(self.archive, part).await;
             if !sizes.is_empty() {
@@ -337,22 +352,24 @@ impl Copier {
             }
             // Events that a pack has are archived, whatever happens to the object.
             if packed < last {
-                end_turn(node, &life, sizes.len(), put.as_ref().err());
+                end_turn(node, &incarnation, sizes.len(), put.as_ref().err());
             }
             let Ok(Some(end)) = put else { break };
+            // Events up to a stored watermark may leave the disks.
+            assert!(end.seq <= written_seq, "a watermark covers only events that were written");
             base = end;
             written = Some(end);
-            // The other sessions' marks and later objects wait for this turn.
+            // The other sessions' watermarks and later objects wait for this turn.
             if is_last || began + self.pace.interval <= node.now() {
                 break;
             }
         }
-        if began + self.pace.late <= node.now() && self.is_deleted(node, &life).await {
+        if began + self.pace.late <= node.now() && self.is_deleted(node, &incarnation).await {
             return Storing::Covered;
         }
         match written {
-            Some(end) if end.seq == last => Storing::Stored(mark(&life, end, true)),
-            Some(end) => Storing::Cut(mark(&life, end, true)),
+            Some(end) if end.seq == last => Storing::Stored(watermark(&incarnation, end, true)),
+            Some(end) => Storing::Cut(watermark(&incarnation, end, true)),
             None => Storing::Failed,
         }
     }
@@ -368,11 +385,11 @@ impl Copier {
         let outcome = node.writer().adopt(self.archive, node.wall(), age).await;
         self.adopt_at.set(node.now() + self.pace.age / 2);
         let Ok(adopted) = outcome else { return false };
-        // The cluster has no mark of the objects that the adoption wrote.
+        // The cluster has no watermark of the objects that the adoption wrote.
         adopted
-            .lives
+            .incarnations
             .into_iter()
-            .for_each(|life| self.waiting.borrow_mut().hurry(life, now, false));
+            .for_each(|incarnation| self.waiting.borrow_mut().hurry(incarnation, now, false));
         if adopted.has_more {
             self.adopt_at.set(now);
         }
@@ -396,21 +413,22 @@ impl Copier {
         node.request(call::record(self.archive, session.clone())).await.ok()
     }
 
-    /// The marks name an archive, so they wait for a check that the writes have reached that one.
-    async fn confirm_and_mark(&self, node: &impl Node, marks: Vec<PackedMark>) -> bool {
-        marks.is_empty()
+    /// The watermarks name an archive, so they wait for a check that the writes have reached that
+    /// one.
+    async fn confirm_and_replicate(&self, node: &impl Node, watermarks: Vec<PackedMark>) -> bool {
+        watermarks.is_empty()
             || (node.worker().confirm_archive(self.archive).await.is_ok()
-                && node.mark_packed(self.archive, marks).await)
+                && node.mark_packed(self.archive, watermarks).await)
     }
 
-    async fn is_deleted(&self, node: &impl Node, life: &NumberedLife) -> bool {
-        node.writer().apply_marks(self.archive, life).await == Ok(true)
+    async fn is_deleted(&self, node: &impl Node, incarnation: &NumberedLife) -> bool {
+        node.writer().apply_tombstones(self.archive, incarnation).await == Ok(Liveness::Deleted)
     }
 }
 
 /// How the turn of a session has ended.
 enum Storing {
-    /// Its objects or its deletion mark cover the packs already.
+    /// Its objects or its deletion tombstone cover the packs already.
     Covered,
     Stored(PackedMark),
     /// Only some of its events were written.
@@ -436,17 +454,27 @@ fn scope(node: &impl Node) -> Scope {
 }
 
 /// Records the result of a write with a session's news.
-fn end_turn(node: &impl Node, life: &NumberedLife, events: usize, error: Option<&ArchiveError>) {
+fn end_turn(
+    node: &impl Node,
+    incarnation: &NumberedLife,
+    events: usize,
+    error: Option<&ArchiveError>,
+) {
     if let Some(error) = error {
-        return fail_turn(node, life, error);
+        return fail_turn(node, incarnation, error);
     }
     let mut progress = node.board().progress();
-    progress.pass_turn(scope(node), life, node.now());
+    progress.pass_turn(scope(node), incarnation, node.now());
     progress.add_archived(scope(node), events as u64);
 }
 
-fn mark(life: &NumberedLife, point: Point, is_stored: bool) -> PackedMark {
-    PackedMark { session: life.session().clone(), life: life.number, point, is_stored }
+fn watermark(incarnation: &NumberedLife, point: Point, is_stored: bool) -> PackedMark {
+    PackedMark {
+        session: incarnation.session().clone(),
+        life: incarnation.number,
+        point,
+        is_stored,
+    }
 }
 
 /// The events after a seq, up to the end of the session's state or to the size of a part.

@@ -1,5 +1,5 @@
 //! Copying sessions to an archive: which session is next, which events are read from the node, and
-//! up to which event a session may be marked as archived.
+//! how far the session's watermark may advance.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -15,6 +15,7 @@ use crate::archiver::{Node, Writer};
 use crate::error::ArchiveError;
 use crate::formats::keys::object_start;
 use crate::formats::{Line, RecordDocument};
+use crate::store::Capabilities;
 
 /// Events read at once: several whole objects.
 const PAGE_EVENTS: u32 = 768;
@@ -23,29 +24,28 @@ const _: () = assert!(
 );
 
 /// Copies missing events of a session to the archive, up to a limit. The first write of events that
-/// ends after `deadline` is the last. Returns the seq to mark the session with, or `None` if the
-/// mark need not change.
+/// ends after `deadline` is the last. Returns the new watermark, or `None` if it need not change.
 pub(crate) async fn copy(
     node: &impl Node,
     archive: ArchiveId,
     session: UnarchivedRow,
     deadline: Duration,
 ) -> Option<Seq> {
-    let life = session.numbered_life();
+    let incarnation = session.numbered_life();
     let UnarchivedRow { row, kind, archived_seq, elsewhere, row_changed, context, record, .. } =
         session;
     // Another node knows already that the archive has become packed.
     if session.progress.is_some() {
         return None;
     }
-    let fail = |error: &ArchiveError| fail_turn(node, &life, error);
-    // The mark implies that the session row is archived too.
+    let fail = |error: &ArchiveError| fail_turn(node, &incarnation, error);
+    // The watermark implies that the session row is archived too.
     if row_changed {
-        let written = node.writer().write_session(&life, &row, context.as_deref()).await;
+        let written = node.writer().write_session(&incarnation, &row, context.as_deref()).await;
         written.inspect_err(fail).ok()?;
     }
     // Other archives can begin a session only with a whole object.
-    let begins_anywhere = node.status().has_tails();
+    let begins_anywhere = node.status().can(Capabilities::has_tails);
     // Events that exist only in another archive cannot be copied from here.
     let elsewhere = if begins_anywhere { elsewhere } else { whole_objects(elsewhere) };
     let from = archived_seq.max(elsewhere);
@@ -76,7 +76,7 @@ pub(crate) async fn copy(
             continue;
         }
         let lines = Vec::from_iter(events.into_iter().map(|it| Line::of_event(it.seq, it.json)));
-        match node.writer().write_events(&life, &row, &lines).await {
+        match node.writer().write_events(&incarnation, &row, &lines).await {
             Ok((id, last)) if id == archive && done < last => done = last,
             written => {
                 // A store without conditional writes declines the events of an incomplete object.
@@ -90,26 +90,28 @@ pub(crate) async fn copy(
             break;
         }
     }
-    let record = record.map(|record| RecordDocument::new(life.clone(), &row, record));
+    let record = record.map(|record| RecordDocument::new(incarnation.clone(), &row, record));
     if row_changed || from < done {
-        node.writer().end_turn(&life, record.as_ref()).await.inspect_err(fail).ok()?;
+        node.writer().end_turn(&incarnation, record.as_ref()).await.inspect_err(fail).ok()?;
     }
     match obstacle.filter(|_| from == done) {
         Some(error) => fail(&error),
-        None => node.board().progress().pass_turn(Scope::Core(node.core()), &life, node.now()),
+        None => {
+            node.board().progress().pass_turn(Scope::Core(node.core()), &incarnation, node.now())
+        }
     }
     node.board().progress().add_archived(Scope::Core(node.core()), done.0 - from.0 + declined);
     if from < done {
         return Some(done);
     }
-    // The first mark of an archive is set with the first events, if there are any.
-    let is_marked = 0 < archived_seq.0 || row.last_seq.0 == 0;
-    (row_changed && is_marked).then_some(archived_seq)
+    // The first watermark of an archive is set with the first events, if there are any.
+    let has_watermark = 0 < archived_seq.0 || row.last_seq.0 == 0;
+    (row_changed && has_watermark).then_some(archived_seq)
 }
 
 /// Records that the archive has taken nothing of a session in its turn.
-pub(crate) fn fail_turn(node: &impl Node, life: &NumberedLife, error: &ArchiveError) {
-    node.board().progress().fail_turn(node.core(), life, error, node.now());
+pub(crate) fn fail_turn(node: &impl Node, incarnation: &NumberedLife, error: &ArchiveError) {
+    node.board().progress().fail_turn(node.core(), incarnation, error, node.now());
 }
 
 /// The error of a turn whose events the shard has refused to read.

@@ -18,19 +18,19 @@ pub(crate) struct DeletedSessions {
 
 impl DeletedSessions {
     /// Returns whether the session is new here.
-    pub(crate) fn add(&mut self, life: NumberedLife, now: Duration) -> bool {
+    pub(crate) fn add(&mut self, incarnation: NumberedLife, now: Duration) -> bool {
         let is_old = |(at, _): &mut (Duration, NumberedLife)| *at + MEMORY <= now;
-        while let Some((_, life)) = self.order.pop_front_if(is_old) {
-            self.known.remove(&life);
+        while let Some((_, incarnation)) = self.order.pop_front_if(is_old) {
+            self.known.remove(&incarnation);
         }
-        let is_new = self.known.insert(life.clone());
+        let is_new = self.known.insert(incarnation.clone());
         if is_new {
-            self.order.push_back((now, life));
+            self.order.push_back((now, incarnation));
         }
         is_new
     }
 
-    pub(crate) fn has(&self, life: &NumberedLife) -> bool {
-        self.known.contains(life)
+    pub(crate) fn has(&self, incarnation: &NumberedLife) -> bool {
+        self.known.contains(incarnation)
     }
 }

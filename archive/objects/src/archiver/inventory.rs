@@ -18,30 +18,30 @@ use crate::packed::folder::Folder;
 use crate::packed::history::History;
 use crate::packed::name::Name;
 use crate::packed::packs;
-use crate::store::Store;
+use crate::store::Browse;
 
 /// Where a page begins. Sessions move only to a later place, so a listing misses none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cursor {
-    V1(Option<String>),
+    Ids(Option<String>),
     Packs(Option<String>),
     Folders(Option<String>),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Page {
-    pub lives: Vec<(NumberedLife, Tip)>,
+    pub incarnations: Vec<(NumberedLife, Tip)>,
     /// Descriptions of what could not be read.
     pub damaged: Vec<String>,
     pub next: Option<Cursor>,
 }
 
-/// A page of the layout `v1` or of PostgreSQL.
-async fn of_rows(store: &impl Store, cursor: &Cursor) -> ArchiveResult<Page> {
-    let Cursor::V1(after) = cursor else { unreachable!("rows have only their own cursors") };
+/// A page of the sessions that are stored under their ids.
+async fn of_rows(store: &impl Browse, cursor: &Cursor) -> ArchiveResult<Page> {
+    let Cursor::Ids(after) = cursor else { unreachable!("rows have only their own cursors") };
     let listed = store.sessions(after.as_deref()).await?;
-    let next = listed.next.map(|next| Cursor::V1(Some(next)));
-    let mut page = Page { lives: Vec::new(), damaged: listed.damaged, next };
+    let next = listed.next.map(|next| Cursor::Ids(Some(next)));
+    let mut page = Page { incarnations: Vec::new(), damaged: listed.damaged, next };
     for some in listed.rows.chunks(REQUESTS_AT_ONCE) {
         let rows = join_all(some.iter().map(|(row, _)| with_last_event(store, row.clone())));
         for (row, (_, generation)) in rows.await.into_iter().zip(some) {
@@ -55,14 +55,14 @@ async fn of_rows(store: &impl Store, cursor: &Cursor) -> ArchiveResult<Page> {
 }
 
 pub(super) async fn page(store: &impl Backend, cursor: &Cursor) -> ArchiveResult<Page> {
-    let Some(objects) = store.objects() else { return of_rows(store, cursor).await };
+    let Some(parts) = store.parts() else { return of_rows(store, cursor).await };
     match cursor {
-        Cursor::V1(_) => {
+        Cursor::Ids(_) => {
             let page = of_rows(store, cursor).await?;
             Ok(Page { next: page.next.or(Some(Cursor::Packs(None))), ..page })
         }
-        Cursor::Packs(after) => of_pack(objects.bucket(), after.as_deref()).await,
-        Cursor::Folders(after) => of_folders(objects.bucket(), after.as_deref()).await,
+        Cursor::Packs(after) => of_pack(parts.bucket(), after.as_deref()).await,
+        Cursor::Folders(after) => of_folders(parts.bucket(), after.as_deref()).await,
     }
 }
 
@@ -75,7 +75,7 @@ async fn of_pack(bucket: &impl Bucket, after: Option<&str>) -> ArchiveResult<Pag
     page.damaged.extend(pack.damage);
     for frame in pack.frames {
         let row = frame.state().and_then(|it| it.document.row(frame.name.end.seq));
-        page.add(row, frame.life.generation);
+        page.add(row, frame.incarnation.generation);
     }
     Ok(page)
 }
@@ -85,8 +85,9 @@ async fn of_folders(bucket: &impl Bucket, after: Option<&str>) -> ArchiveResult<
     let mut found = Vec::new();
     for (folder, names) in folders {
         let names: Vec<Name> = names.iter().filter_map(|name| Name::parse(name)).collect();
-        for life in names.iter().map(Name::life).collect::<BTreeSet<_>>() {
-            let names = names.iter().filter(|name| name.life() == life).copied().collect();
+        for incarnation in names.iter().map(Name::incarnation).collect::<BTreeSet<_>>() {
+            let names =
+                names.iter().filter(|name| name.incarnation() == incarnation).copied().collect();
             found.push(Folder::new(folder.clone(), names));
         }
     }
@@ -95,7 +96,9 @@ async fn of_folders(bucket: &impl Bucket, after: Option<&str>) -> ArchiveResult<
         let some = found.by_ref().take(REQUESTS_AT_ONCE);
         for read in join_all(some.map(|folder| History::read(bucket, folder, &[]))).await {
             match read {
-                Ok(Some(it)) => page.add(it.state.document.row(it.last()), it.life.generation),
+                Ok(Some(it)) => {
+                    page.add(it.state.document.row(it.last()), it.incarnation.generation)
+                }
                 Ok(None) => {}
                 Err(ArchiveError::BadData(why)) => page.damaged.push(why),
                 Err(error) => return Err(error),
@@ -106,11 +109,11 @@ async fn of_folders(bucket: &impl Bucket, after: Option<&str>) -> ArchiveResult<
 }
 
 /// An archived row is not written again for an event, although the event renews a TTL.
-async fn with_last_event(store: &impl Store, mut row: SessionRow) -> ArchiveResult<SessionRow> {
+async fn with_last_event(store: &impl Browse, mut row: SessionRow) -> ArchiveResult<SessionRow> {
     let Some((_, last)) = store.bounds(&row.id).await? else { return Ok(row) };
     row.last_seq = last;
     if let Some(seconds) = row.ttl_seconds
-        && let Some(line) = store.browse(&row.id, last, last).await?.pop()
+        && let Some(line) = store.events(&row.id, last, last).await?.pop()
         && let Ok(at) = Members::read(&line.json).and_then(|members| members.at())
     {
         row.expires_at = row.expires_at.max(Some(Micros(at.0 + u64::from(seconds) * 1_000_000)));
@@ -124,8 +127,9 @@ impl Page {
             Ok(row) => row,
             Err(why) => return self.damaged.push(why),
         };
-        let life = NumberedLife::of(&row, 0).with_generation(generation);
+        let incarnation = NumberedLife::of(&row, 0).with_generation(generation);
         let SessionRow { id: session, created_at, last_seq, updated_at, expires_at, .. } = row;
-        self.lives.push((life, Tip { session, created_at, last_seq, updated_at, expires_at }));
+        self.incarnations
+            .push((incarnation, Tip { session, created_at, last_seq, updated_at, expires_at }));
     }
 }

@@ -36,11 +36,11 @@ pub trait Node: Clock {
     /// The same for all cores whose tasks run on this core's thread.
     async fn unarchived_of_thread(&self, request: Unarchived) -> UnarchivedPage;
 
-    /// Has marks replicated, and returns whether all of them were.
-    async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool;
+    /// Has watermarks replicated, and returns whether all of them were.
+    async fn mark_archived(&self, archive: ArchiveId, watermarks: Vec<LifeMark>) -> bool;
 
-    /// The same for the layout `packed`. Marks of sessions that have ended count as replicated.
-    async fn mark_packed(&self, archive: ArchiveId, marks: Vec<PackedMark>) -> bool;
+    /// The same for the layout `packed`. Those of sessions that have ended count as replicated.
+    async fn mark_packed(&self, archive: ArchiveId, watermarks: Vec<PackedMark>) -> bool;
 
     /// Whether the data directory exceeds its limit.
     async fn needs_room(&self) -> bool;
@@ -48,7 +48,8 @@ pub trait Node: Clock {
     /// Waits for the next measurement of the data directory, and returns the bytes to free.
     async fn next_excess(&self) -> u64;
 
-    /// Has this core's shards free their share of `bytes`. See [`Status::has_tails`].
+    /// Has this core's shards free their share of `bytes`. See
+    /// [`has_tails`](crate::store::Capabilities::has_tails).
     async fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool);
 
     /// Tells this core's shards whether the node's own access to the archive fails.
@@ -79,13 +80,13 @@ pub trait Node: Clock {
         self.timeout(time, self.board().wait_until(is_needed)).await;
     }
 
-    /// `None` if the events are unavailable, or if another life has the id.
+    /// `None` if the events are unavailable, or if another incarnation has the id.
     async fn read_events(
         &self,
-        life: &Life,
+        incarnation: &Life,
         kind: Option<Kind>,
         page: EventsPage,
     ) -> Option<Vec<Event>> {
-        Some(self.request(life.call(call::events(kind, page))).await.ok()?.events)
+        Some(self.request(incarnation.call(call::events(kind, page))).await.ok()?.events)
     }
 }

@@ -45,8 +45,8 @@ pub(crate) enum Scope {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ObjectStep {
     /// The first thread adopts packs, so it may write a session together with the session's own.
-    Turn { life: NumberedLife, thread: usize },
-    /// The marks, removals and adoptions that follow a thread's batch.
+    Turn { incarnation: NumberedLife, thread: usize },
+    /// The watermarks, removals and adoptions that follow a thread's batch.
     Cleanup { thread: usize },
 }
 
@@ -156,10 +156,10 @@ impl Progress {
         let takes_writes = self.cores.values().any(|core| core.passed_at.is_some_and(is_recent));
 
         let stalled = self.failing.iter().filter(|(_, it)| it.is_stalled(patience, now));
-        if let Some((life, failing)) = stalled.min_by_key(|(_, it)| it.first_at) {
+        if let Some((incarnation, failing)) = stalled.min_by_key(|(_, it)| it.first_at) {
             return Some(Stall {
                 waited: now - failing.first_at,
-                session: Some(life.session().clone()),
+                session: Some(incarnation.session().clone()),
                 error: Some(failing.error.to_string()),
                 takes_writes,
             });
@@ -191,8 +191,8 @@ impl Progress {
     }
 
     /// The archive has taken what it should of a session.
-    pub(crate) fn pass_turn(&mut self, scope: Scope, life: &NumberedLife, now: Duration) {
-        self.failing.remove(life);
+    pub(crate) fn pass_turn(&mut self, scope: Scope, incarnation: &NumberedLife, now: Duration) {
+        self.failing.remove(incarnation);
         for core in self.cores_of(scope) {
             core.passed_at = Some(now);
         }
@@ -208,7 +208,7 @@ impl Progress {
     pub(crate) fn fail_turn(
         &mut self,
         core: usize,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         error: &ArchiveError,
         now: Duration,
     ) {
@@ -218,23 +218,25 @@ impl Progress {
         }
         self.note_error(error.to_string(), now);
 
-        let known = self.failing.get(life);
+        let known = self.failing.get(incarnation);
         if known.is_some() || self.failing.len() < ARCHIVE_CONFLICTS_SHOWN_MAX {
             // A turn that has hung must not end its stall by failing.
-            let turns = self.running.range(ObjectStep::turns_of(life));
+            let turns = self.running.range(ObjectStep::turns_of(incarnation));
             let since = turns
                 .filter_map(|(_, turn)| self.holds_events_since(turn))
                 .fold(now, Duration::min);
             let first_at = known.map_or(since, |known| known.first_at);
             let interval = now.saturating_sub(known.map_or(since, |known| known.last_at));
             let failing = Failing { core, first_at, last_at: now, interval, error: error.clone() };
-            self.failing.insert(life.clone(), failing);
+            self.failing.insert(incarnation.clone(), failing);
         }
     }
 
     /// A round has listed all sessions that wait. The others have ended, or have another leader.
     pub(crate) fn forget_unlisted(&mut self, scope: Scope, round: &Round) {
-        self.failing.retain(|life, it| !scope.covers(it.core) || round.has_seen(life.session()));
+        self.failing.retain(|incarnation, it| {
+            !scope.covers(it.core) || round.has_seen(incarnation.session())
+        });
     }
 
     /// Each session has had its turn, and none has more events than a turn copies. Events that
@@ -260,8 +262,8 @@ impl Progress {
     }
 
     /// Gives a session's turn the time to upload an object at the lowest expected rate.
-    pub(crate) fn allow_upload(&mut self, life: &NumberedLife, bytes: usize) {
-        for (_, turn) in self.running.range_mut(ObjectStep::turns_of(life)) {
+    pub(crate) fn allow_upload(&mut self, incarnation: &NumberedLife, bytes: usize) {
+        for (_, turn) in self.running.range_mut(ObjectStep::turns_of(incarnation)) {
             let upload = Duration::from_secs(bytes as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
             turn.extension = upload.saturating_sub(UPLOAD_COVERED);
         }
@@ -288,15 +290,15 @@ impl Progress {
 }
 
 impl ObjectStep {
-    fn turns_of(life: &NumberedLife) -> RangeInclusive<ObjectStep> {
-        let turn = |thread| ObjectStep::Turn { life: life.clone(), thread };
+    fn turns_of(incarnation: &NumberedLife) -> RangeInclusive<ObjectStep> {
+        let turn = |thread| ObjectStep::Turn { incarnation: incarnation.clone(), thread };
         turn(0)..=turn(usize::MAX)
     }
 
     fn cause(&self) -> String {
         match self {
-            ObjectStep::Turn { life, .. } => {
-                format!("the write of an object of session {} has not ended", life.session())
+            ObjectStep::Turn { incarnation, .. } => {
+                format!("the write of an object of session {} has not ended", incarnation.session())
             }
             ObjectStep::Cleanup { .. } => {
                 "the removal or adoption of packs has not ended".to_owned()

@@ -9,17 +9,19 @@
 //! Each node raises a counter in the archive before its first write and after later ones, and keeps
 //! the count in its [`Memory`].
 //!
-//! While the two agree, only a rare sample of sessions is compared. No mark goes back
-//! and nothing is replicated: each node repairs the archive from its own replicas (`repair`), and
-//! reports its own `findings`. If the archive has lost its `identity`, a node writes that again.
-//! Another archive at the same place needs `trust`.
+//! While the two agree, only a rare sample of sessions is compared. No watermark goes back
+//! and nothing is replicated: each node repairs the archive from its own replicas (`plan`,
+//! `repair`), and reports its own `findings`. If the archive has lost its `identity`, a node writes
+//! that again. Another archive at the same place needs `trust`.
 
 mod audit;
 mod catch_up;
 mod counting;
+mod error;
 mod findings;
 mod identity;
 mod memory;
+pub(crate) mod plan;
 mod repair;
 mod requests;
 pub(crate) mod trust;

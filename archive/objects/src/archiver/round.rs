@@ -23,7 +23,7 @@ impl Round {
         let sessions = *self.sessions.get_or_insert(page.sessions);
         let (is_all, before) = (page.sessions <= page.rows.len() as u64, self.seen.len());
         let mut rows = page.rows;
-        // The shard takes the next mark as proof that a changed row on a page was written.
+        // The shard takes the next watermark as proof that a changed row on a page was written.
         rows.retain(|row| self.seen.insert(hash(&row.row.id)) || row.row_changed);
         self.is_over = is_all || self.seen.len() == before || sessions <= self.seen.len() as u64;
         rows

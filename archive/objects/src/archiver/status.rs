@@ -7,32 +7,27 @@ use std::time::Duration;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, SessionId};
 use model::life::Life;
-use model::limits::{
-    ARCHIVE_CONFLICTS_SHOWN_MAX, ARCHIVE_DATABASE_WRITES_AT_ONCE, ARCHIVE_WRITES_AT_ONCE,
-};
+use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
 use model::metric::Metric;
 use tokio::sync::Notify;
 
 use super::access::Access;
 use super::progress::{Progress, THROTTLED_MAX};
 use crate::ownership::{Claim, Holder, NodeDirectory, Ownership};
-use crate::store::{Identity, Layout};
+use crate::store::{Capabilities, Identity, Layout};
 
 /// A failed write that is not retried for this long is no longer needed, or is another node's now.
 const WRITE_RETRY_MAX: Duration = Duration::from_secs(3 * 60);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
-    /// `local`, `s3` or `postgres`.
-    pub kind: &'static str,
     /// Its location, without secrets.
     pub place: String,
     /// Its id, once it was reached.
     pub id: Option<ArchiveId>,
-    /// Whether it supports conditional writes, once that is known. If it does not, the layout `v1`
-    /// gets only complete objects, so the last events of each session wait.
-    pub conditional: Option<bool>,
-    /// Its layout, once it was reached.
+    /// Known together with the id.
+    pub capabilities: Option<Capabilities>,
+    /// The same, and only for operators.
     pub layout: Option<Layout>,
     /// The server's own cluster.
     pub cluster: u64,
@@ -71,18 +66,9 @@ pub(crate) struct Permit {
 }
 
 impl Status {
-    /// Whether a session's newest events may leave the disk. The layout `v1` extends its newest
-    /// object from them.
-    pub fn has_tails(&self) -> bool {
-        self.kind == "postgres" || self.layout.is_some_and(|layout| layout != Layout::V1)
-    }
-
-    pub(crate) fn writes_at_once(&self) -> usize {
-        if self.kind == "postgres" {
-            ARCHIVE_DATABASE_WRITES_AT_ONCE
-        } else {
-            ARCHIVE_WRITES_AT_ONCE
-        }
+    /// Asks for a capability. An archive that was never reached has none.
+    pub fn can(&self, has_capability: impl FnOnce(Capabilities) -> bool) -> bool {
+        self.capabilities.is_some_and(has_capability)
     }
 
     /// The only archive that the node may evict to, once it knows one.
@@ -133,7 +119,8 @@ struct Inner {
     conflicts: BTreeSet<NumberedLife>,
     /// Sessions whose stored events are missing, or differ from those that were written.
     differing: BTreeSet<NumberedLife>,
-    /// Unreadable sessions with a deletion mark, whose groups have yet to confirm the deletion.
+    /// Unreadable sessions with a deletion tombstone, whose groups have yet to confirm the
+    /// deletion.
     probably_deleted: BTreeSet<NumberedLife>,
     /// Sessions that the archive cannot store.
     rejected: BTreeSet<NumberedLife>,
@@ -174,13 +161,8 @@ impl ArchiveOperation {
 }
 
 impl StatusBoard {
-    pub fn new(
-        kind: &'static str,
-        place: String,
-        cluster: u64,
-        directory: NodeDirectory,
-    ) -> StatusBoard {
-        let status = Status { kind, place, cluster, holder: directory.holder, ..Status::default() };
+    pub fn new(place: String, cluster: u64, directory: NodeDirectory) -> StatusBoard {
+        let status = Status { place, cluster, holder: directory.holder, ..Status::default() };
         let inner = Mutex::new(Inner { status, ..Inner::default() });
         StatusBoard {
             directory,
@@ -319,7 +301,7 @@ impl StatusBoard {
     pub(crate) fn is(&self, identity: Identity) {
         let mut inner = self.change();
         let known = inner.status.id.replace(identity.id);
-        inner.status.conditional = Some(identity.conditional);
+        inner.status.capabilities = Some(identity.capabilities);
         let layout = inner.status.layout.replace(identity.layout);
         if known == Some(identity.id) {
             if layout != Some(identity.layout) {
@@ -388,9 +370,9 @@ impl StatusBoard {
     }
 
     /// Whether the status would show a conflict of this session, and does not yet.
-    pub(crate) fn is_new_conflict(&self, life: &NumberedLife) -> bool {
+    pub(crate) fn is_new_conflict(&self, incarnation: &NumberedLife) -> bool {
         let conflicts = &self.inner().conflicts;
-        conflicts.len() < ARCHIVE_CONFLICTS_SHOWN_MAX && !conflicts.contains(life)
+        conflicts.len() < ARCHIVE_CONFLICTS_SHOWN_MAX && !conflicts.contains(incarnation)
     }
 
     pub(crate) fn cluster(&self) -> u64 {
@@ -433,18 +415,18 @@ impl StatusBoard {
     }
 
     /// Records whether the archive holds other events of a session.
-    pub(crate) fn conflicts(&self, life: &NumberedLife, conflicts: bool) {
+    pub(crate) fn conflicts(&self, incarnation: &NumberedLife, conflicts: bool) {
         let mut inner = self.inner();
         let changed = if conflicts {
             inner.conflicts.len() < ARCHIVE_CONFLICTS_SHOWN_MAX
-                && inner.conflicts.insert(life.clone())
+                && inner.conflicts.insert(incarnation.clone())
         } else {
-            inner.rejected.remove(life);
-            inner.conflicts.remove(life)
+            inner.rejected.remove(incarnation);
+            inner.conflicts.remove(incarnation)
         };
         if changed && conflicts {
             tracing::error!(
-                session = life.session().as_str(),
+                session = incarnation.session().as_str(),
                 "the archive holds different events of this session; the session is not archived"
             );
         }
@@ -455,17 +437,18 @@ impl StatusBoard {
     }
 
     /// The cause of [`StatusBoard::rejects`] is gone.
-    pub(crate) fn accepts(&self, life: &NumberedLife) {
-        self.inner().rejected.remove(life);
+    pub(crate) fn accepts(&self, incarnation: &NumberedLife) {
+        self.inner().rejected.remove(incarnation);
     }
 
     /// The archive works, but cannot store this session.
-    pub(crate) fn rejects(&self, life: &NumberedLife, error: &str) {
+    pub(crate) fn rejects(&self, incarnation: &NumberedLife, error: &str) {
         let mut inner = self.change();
-        if inner.rejected.len() < ARCHIVE_CONFLICTS_SHOWN_MAX && inner.rejected.insert(life.clone())
+        if inner.rejected.len() < ARCHIVE_CONFLICTS_SHOWN_MAX
+            && inner.rejected.insert(incarnation.clone())
         {
             tracing::error!(
-                session = life.session().as_str(),
+                session = incarnation.session().as_str(),
                 error,
                 "the archive rejects this session; its new events stay on the nodes"
             );
@@ -473,13 +456,13 @@ impl StatusBoard {
     }
 
     /// Archived events of a session are missing or differ.
-    pub(crate) fn differs(&self, life: &NumberedLife) {
+    pub(crate) fn differs(&self, incarnation: &NumberedLife) {
         let mut inner = self.change();
         if inner.differing.len() < ARCHIVE_CONFLICTS_SHOWN_MAX
-            && inner.differing.insert(life.clone())
+            && inner.differing.insert(incarnation.clone())
         {
             tracing::error!(
-                session = life.session().as_str(),
+                session = incarnation.session().as_str(),
                 "archived events of this session are missing or differ; they are kept on this node"
             );
             inner.has_new_difference = true;
@@ -488,17 +471,17 @@ impl StatusBoard {
     }
 
     /// A read or an eviction has missed archived events.
-    pub(crate) fn is_unreadable(&self, life: &NumberedLife) {
-        if self.inner().loss_accepted_at <= life.life.created_at {
-            self.differs(life);
+    pub(crate) fn is_unreadable(&self, incarnation: &NumberedLife) {
+        if self.inner().loss_accepted_at <= incarnation.life.created_at {
+            self.differs(incarnation);
         }
     }
 
-    /// The same for a session that the archive marks as deleted.
-    pub(crate) fn add_probably_deleted(&self, life: &NumberedLife) {
+    /// The same for a session that has a deletion tombstone.
+    pub(crate) fn add_probably_deleted(&self, incarnation: &NumberedLife) {
         let mut inner = self.change();
         if inner.probably_deleted.len() < ARCHIVE_CONFLICTS_SHOWN_MAX {
-            inner.probably_deleted.insert(life.clone());
+            inner.probably_deleted.insert(incarnation.clone());
         }
     }
 
@@ -524,7 +507,7 @@ impl StatusBoard {
 
     pub(crate) fn accept_losses(&self, at: Micros) {
         if std::mem::replace(&mut self.inner().loss_accepted_at, at) != at {
-            self.agrees(|life| life.created_at < at);
+            self.agrees(|incarnation| incarnation.created_at < at);
         }
     }
 
@@ -548,10 +531,10 @@ impl StatusBoard {
     }
 
     /// Forgets the errors of a session that has ended.
-    pub(crate) fn dismiss(&self, life: &NumberedLife) {
+    pub(crate) fn dismiss(&self, incarnation: &NumberedLife) {
         let mut inner = self.inner();
-        inner.rejected.remove(life);
-        if inner.conflicts.remove(life) | inner.differing.remove(life) {
+        inner.rejected.remove(incarnation);
+        if inner.conflicts.remove(incarnation) | inner.differing.remove(incarnation) {
             inner.count_conflicts();
         }
     }

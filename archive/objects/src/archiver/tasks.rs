@@ -1,7 +1,7 @@
 //! The archiver's background tasks. `rounds` and `packing` copy committed events to the archive:
 //!
 //! ```text
-//!  shard: what is missing? -> events from memory or disk -> archive -> mark, replicated -> shard
+//!  shard: what is missing? -> events from memory or disk -> archive -> watermark -> shard
 //! ```
 //!
 //! If the archive is unavailable, the next round retries. No client request waits for these tasks.
@@ -19,6 +19,7 @@ use futures_util::future::{FutureExt, join_all};
 
 use super::Node;
 pub use super::copier::Pace;
+use crate::store::Capabilities;
 
 /// Covers the claim of an archive after a reboot, and the retries of a write.
 const PATIENCE_MIN: Duration = Duration::from_secs(30);
@@ -69,7 +70,7 @@ async fn evict(node: &impl Node) {
         let (bytes, status) = (node.next_excess().await, node.status());
         let is_usable = !status.refuses_reads && status.is_owner() && status.is_trusted();
         if let Some(archive) = status.id.filter(|_| 0 < bytes && is_usable) {
-            node.evict(archive, bytes, status.has_tails()).await;
+            node.evict(archive, bytes, status.can(Capabilities::has_tails)).await;
         }
     }
 }

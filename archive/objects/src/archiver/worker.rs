@@ -27,10 +27,11 @@ use crate::archiver::comparing;
 use crate::archiver::deleted::DeletedSessions;
 use crate::archiver::status::{ArchiveOperation, StatusBoard};
 use crate::archiver::threads::{Threads, place_of};
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult, Conflict};
 use crate::formats::{Line, RecentRedactions};
 use crate::locked::Locked;
 use crate::packed::packs::PackWatch;
+use crate::store::WriteOutcome;
 use crate::store::evidence::Counter;
 use checks::{Known, KnownOwner};
 
@@ -72,7 +73,7 @@ pub struct Worker<S, C> {
     packs: Mutex<PackWatch>,
     /// Held while a pack is written, which is the turn of all its sessions.
     packing: RwLock<()>,
-    /// Deletions share a turn, since an id may have many deleted lives.
+    /// Deletions share a turn, since an id may have many deleted incarnations.
     turns: Vec<RwLock<()>>,
     /// Reads that miss the cache share these in the same way.
     reading: Vec<Mutex<()>>,
@@ -100,7 +101,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let cache = ReadCacheSettings { bytes_max, ..settings.read_cache };
 
         Worker {
-            writes: Semaphore::new(count * board.status().writes_at_once()),
+            writes: Semaphore::new(count * store.writes_at_once()),
             store: Arc::new(store),
             clock,
             settings,
@@ -135,6 +136,10 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         self.threads
     }
 
+    pub(super) fn writes_at_once(&self) -> usize {
+        self.store.writes_at_once()
+    }
+
     pub fn board(&self) -> &StatusBoard {
         &self.board
     }
@@ -145,11 +150,11 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     /// Succeeds if the archive, not the cache, holds these events, except for line breaks between
-    /// tokens. There must be at least one, in order, without a gap.
+    /// tokens. There must be at least one, in ascending order.
     pub async fn compare(
         &self,
         archive: ArchiveId,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         stored: Option<Point>,
         events: Vec<Event>,
     ) -> ArchiveResult<()> {
@@ -157,17 +162,18 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         self.check_archive(Some(archive)).await?;
         let lines: Vec<Line> =
             events.into_iter().map(|event| Line::of_event(event.seq, event.json)).collect();
-        let compare = async |_| comparing::first_to_keep(&*self.store, life, stored, &lines).await;
-        if let Some(seq) = self.attempt_read((life, stored), lines[0].seq, compare).await? {
-            self.report_unreadable(life).await;
-            return Err(ArchiveError::Conflict(seq));
+        let compare =
+            async |_| comparing::first_to_keep(&*self.store, incarnation, stored, &lines).await;
+        if let Some(seq) = self.attempt_read((incarnation, stored), lines[0].seq, compare).await? {
+            self.report_unreadable(incarnation).await;
+            return Err(ArchiveError::Conflict(Conflict::Event(seq)));
         }
         // The disk copies will be deleted for good, so the events must be in this archive.
         self.confirm_archive(archive).await?;
         self.must_own().await
     }
 
-    /// Reads marks or lists from whichever archive is in place.
+    /// Reads tombstones or lists from whichever archive is in place.
     pub(super) async fn look_up<T>(
         &self,
         read: impl AsyncFn(&S) -> ArchiveResult<T>,
@@ -188,14 +194,14 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         self.attempts(ArchiveOperation::Reconcile, read).await?.ok_or(ArchiveError::Replaced)
     }
 
-    /// Sets a node's counter if its count is still `known`, and returns whether it was.
+    /// Sets a node's counter if its count is still `known`.
     pub(super) async fn raise_counter(
         &self,
         archive: ArchiveId,
         name: &str,
         known: u64,
         count: u64,
-    ) -> ArchiveResult<bool> {
+    ) -> ArchiveResult<WriteOutcome> {
         let raise = async |found| {
             if found != archive {
                 return Ok(None);
@@ -246,20 +252,20 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         self.attempts(operation, fenced).await?
     }
 
-    /// A deletion may have erased the events meanwhile, before this node has applied it. The mark
-    /// alone does not prove that, since the cluster may have gone back in time.
-    async fn report_unreadable(&self, life: &NumberedLife) {
-        match Box::pin(self.store.is_deleted(life)).await {
-            Ok(true) => self.board.add_probably_deleted(life),
-            Ok(false) | Err(_) => self.board.is_unreadable(life),
+    /// A deletion may have erased the events meanwhile, before this node has applied it. The
+    /// tombstone alone does not prove that, since the cluster may have gone back in time.
+    async fn report_unreadable(&self, incarnation: &NumberedLife) {
+        match Box::pin(self.store.is_deleted(incarnation)).await {
+            Ok(true) => self.board.add_probably_deleted(incarnation),
+            Ok(false) | Err(_) => self.board.is_unreadable(incarnation),
         }
     }
 
-    fn report_conflict(&self, life: &NumberedLife, error: Option<&ArchiveError>) {
+    fn report_conflict(&self, incarnation: &NumberedLife, error: Option<&ArchiveError>) {
         match error {
-            None => self.board.conflicts(life, false),
-            Some(ArchiveError::Conflict(_)) => self.board.conflicts(life, true),
-            Some(ArchiveError::BadData(why)) => self.board.rejects(life, why),
+            None => self.board.conflicts(incarnation, false),
+            Some(ArchiveError::Conflict(_)) => self.board.conflicts(incarnation, true),
+            Some(ArchiveError::BadData(why)) => self.board.rejects(incarnation, why),
             Some(_) => {}
         }
     }
@@ -321,7 +327,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         &self.turns[place_of(&session.as_str(), self.turns.len())]
     }
 
-    fn cache(&self, life: &NumberedLife) -> MutexGuard<'_, ReadCache> {
-        self.caches[self.threads.of_session(life.session())].lock()
+    fn cache(&self, incarnation: &NumberedLife) -> MutexGuard<'_, ReadCache> {
+        self.caches[self.threads.of_session(incarnation.session())].lock()
     }
 }

@@ -9,7 +9,7 @@ use model::ids::{ArchiveId, Micros, Seq};
 use crate::error::ArchiveResult;
 use crate::formats::{Line, RecordDocument};
 use crate::packed::orphans::Adopted;
-use crate::packed::part::{Frame, LifePart};
+use crate::packed::part::{Frame, Part};
 
 /// All operations are idempotent, and only the archive's owner can run them. Those that name an
 /// archive belong to the layout `packed`, and fail in any other archive.
@@ -24,7 +24,7 @@ pub trait Writer {
     /// events before it writes an object again.
     async fn write_events(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
     ) -> ArchiveResult<(ArchiveId, Seq)>;
@@ -32,7 +32,7 @@ pub trait Writer {
     /// Stores a session's state apart from its events, unless the archive has a newer one.
     async fn write_session(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
         context: Option<&ContextState>,
     ) -> ArchiveResult<()>;
@@ -41,7 +41,7 @@ pub trait Writer {
     /// session was deleted meanwhile.
     async fn end_turn(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         record: Option<&RecordDocument>,
     ) -> ArchiveResult<()>;
 
@@ -53,18 +53,28 @@ pub trait Writer {
         now: Micros,
     ) -> ArchiveResult<Option<String>>;
 
-    /// Stores a part as an object of its session. Returns its end; `None` if the life was deleted.
-    async fn put_object(&self, archive: ArchiveId, part: LifePart) -> ArchiveResult<Option<Point>>;
+    /// Stores a part as an object of its session. Returns its end; `None` if the incarnation was
+    /// deleted.
+    async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>>;
 
     async fn remove_pack(&self, archive: ArchiveId, key: &str) -> ArchiveResult<()>;
 
-    /// Erases a life if it has a deletion mark, and returns whether it has one. Otherwise it
-    /// applies the life's redaction marks.
-    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool>;
+    /// Erases an incarnation if it has a deletion tombstone. Otherwise it applies its redaction
+    /// tombstones.
+    async fn apply_tombstones(
+        &self,
+        archive: ArchiveId,
+        incarnation: &NumberedLife,
+    ) -> ArchiveResult<Liveness>;
 
-    /// Whether a session that lives has no deletion mark. A mark of a deletion that this node does
-    /// not know, as after an old backup, erases the life and is a conflict.
-    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool>;
+    /// Looks for a deletion tombstone of a session that the cluster serves. A tombstone of a
+    /// deletion that this node does not know, as after an old backup, erases the incarnation and is
+    /// a conflict.
+    async fn check_living(
+        &self,
+        archive: ArchiveId,
+        incarnation: &NumberedLife,
+    ) -> ArchiveResult<Liveness>;
 
     /// Covers and removes packs that are older than `age` microseconds.
     async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> ArchiveResult<Adopted>;
@@ -73,5 +83,12 @@ pub trait Writer {
     async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>>;
 
     /// Takes a step in a deletion or a redaction.
-    async fn erase_step(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()>;
+    async fn erase_step(&self, incarnation: &NumberedLife, what: &EraseStep) -> ArchiveResult<()>;
+}
+
+/// What the archive's tombstones say of an incarnation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Liveness {
+    Living,
+    Deleted,
 }

@@ -2,6 +2,7 @@
 //! minute, while others continue. From then on it is written once a minute at most.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,14 +21,13 @@ const OBJECTS_MAX: usize = 16 * 1024;
 /// A bucket that refuses writes which the store would throttle.
 #[derive(Debug)]
 pub(crate) struct Paced<B> {
-    /// The bucket without pacing.
-    pub(crate) bucket: B,
+    bucket: Arc<B>,
     /// When a throttled object may be written again, by the bucket's clock.
     due: Locked<HashMap<Box<str>, Duration>>,
 }
 
 impl<B: Bucket> Paced<B> {
-    pub(crate) fn new(bucket: B) -> Paced<B> {
+    pub(crate) fn new(bucket: Arc<B>) -> Paced<B> {
         Paced { bucket, due: Locked::default() }
     }
 

@@ -6,34 +6,37 @@ use model::limits::DELETIONS_KEPT_DAYS;
 use model::redaction::Redaction;
 
 use crate::error::{ArchiveError, ArchiveResult};
-use crate::formats::{RedactionMark, Redactions};
+use crate::formats::{RedactionTombstone, Redactions};
 use crate::store::Store;
 
-/// The beginning of a sweep's cursor, once the sweep has passed the deletion marks.
+/// The beginning of a sweep's cursor, once the sweep has passed the deletion tombstones.
 const IN_REDACTIONS: &str = "redactions:";
 /// A sweep reads the events of a redaction for as long as it remembers a deletion.
 const SWEPT_MICROS: u64 = DELETIONS_KEPT_DAYS * 24 * 60 * 60 * 1_000_000;
 
-/// Marks redacted events, and then replaces them.
+/// Writes the tombstones of redactions, and then replaces their events.
 pub async fn redact(
     store: &impl Store,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     redactions: &[Redaction],
 ) -> ArchiveResult<()> {
     for redaction in redactions.iter().copied() {
-        store.mark_redacted(&RedactionMark { life: life.clone(), redaction }).await?;
+        store
+            .write_redaction(&RedactionTombstone { incarnation: incarnation.clone(), redaction })
+            .await?;
     }
-    replace(store, life, &Redactions(redactions.to_vec())).await
+    replace(store, incarnation, &Redactions(redactions.to_vec())).await
 }
 
-/// Replaces marked events. A deletion may have passed meanwhile, and missed the replacements.
+/// Replaces events that have tombstones. A deletion may have passed meanwhile, and missed the
+/// replacements.
 async fn replace(
     store: &impl Store,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     redactions: &Redactions,
 ) -> ArchiveResult<()> {
-    let replaced = store.replace_redacted(life, redactions).await;
-    if store.is_deleted(life).await? { store.erase(life).await } else { replaced }
+    let replaced = store.replace_redacted(incarnation, redactions).await;
+    if store.is_deleted(incarnation).await? { store.erase(incarnation).await } else { replaced }
 }
 
 /// Removes what late writers have left of a page of deletions or redactions. Returns where the next
@@ -43,17 +46,18 @@ pub async fn sweep(
     now: Micros,
     after: Option<&str>,
 ) -> ArchiveResult<Option<String>> {
-    let after_mark = after.and_then(|after| after.strip_prefix(IN_REDACTIONS));
-    if after_mark.is_none()
+    let after_redaction = after.and_then(|after| after.strip_prefix(IN_REDACTIONS));
+    if after_redaction.is_none()
         && let Some(next) = store.sweep(now, after).await?
     {
         return Ok(Some(next));
     }
-    let (mut marks, next) = store.all_redactions(after_mark).await?;
-    marks.retain(|mark| now.0 <= mark.redaction.at.0.saturating_add(SWEPT_MICROS));
-    for of_life in marks.chunk_by(|one, next| one.life == next.life) {
-        let redactions = Redactions(of_life.iter().map(|mark| mark.redaction).collect());
-        match replace(store, &of_life[0].life, &redactions).await {
+    let (mut tombstones, next) = store.all_redactions(after_redaction).await?;
+    tombstones.retain(|tombstone| now.0 <= tombstone.redaction.at.0.saturating_add(SWEPT_MICROS));
+    for of_incarnation in tombstones.chunk_by(|one, next| one.incarnation == next.incarnation) {
+        let redactions =
+            Redactions(of_incarnation.iter().map(|tombstone| tombstone.redaction).collect());
+        match replace(store, &of_incarnation[0].incarnation, &redactions).await {
             // A damaged object of one session must not stop the sweep.
             Ok(()) | Err(ArchiveError::BadData(_)) => {}
             Err(error) => return Err(error),

@@ -7,7 +7,7 @@ use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult, Conflict};
 use crate::formats::digest::{self, hex};
 use crate::formats::event::{self, Line};
 
@@ -94,7 +94,7 @@ pub fn merge(there: Vec<Line>, new: &[Line]) -> ArchiveResult<Vec<Line>> {
         }
         match there.next_if(|old| old.seq == line.seq) {
             Some(old) if event::is_same(&old.json, &line.json) => merged.push(old),
-            Some(old) => return Err(ArchiveError::Conflict(old.seq)),
+            Some(old) => return Err(ArchiveError::Conflict(Conflict::Event(old.seq))),
             None => merged.push(line.clone()),
         }
     }

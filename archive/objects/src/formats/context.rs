@@ -9,8 +9,8 @@ use model::life::Life;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::error::{ArchiveError, ArchiveResult};
-use crate::formats::redaction_mark::Redactions;
+use crate::error::{ArchiveError, ArchiveResult, Conflict};
+use crate::formats::redaction_tombstone::Redactions;
 
 /// The state of a context or a conversation right after its message `last_seq`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -64,8 +64,9 @@ impl ContextDocument {
         serde_json::to_string(self).expect("text and numbers can be written")
     }
 
-    pub fn is_of(&self, life: &Life) -> bool {
-        self.id == life.session.as_str() && self.created_at == life.created_at.to_string()
+    pub fn is_of(&self, incarnation: &Life) -> bool {
+        self.id == incarnation.session.as_str()
+            && self.created_at == incarnation.created_at.to_string()
     }
 
     /// Whether it must replace `other`. A document from before some messages is sufficient, because
@@ -75,7 +76,7 @@ impl ContextDocument {
     /// A conflict if `other` has another id or creation time, and so belongs to another session.
     pub fn replaces(&self, other: &ContextDocument) -> ArchiveResult<bool> {
         if (&self.id, &self.created_at) != (&other.id, &other.created_at) {
-            return Err(ArchiveError::Conflict(Seq(0)));
+            return Err(ArchiveError::Conflict(Conflict::Incarnation));
         }
         let is_older = self.last_seq < other.last_seq
             || self.state.version < other.state.version

@@ -8,9 +8,9 @@
 //! | a context or a conversation without its messages | `context-states/v1/<session>.json` |
 //! | a session's record | `records/v1/<session>.json` |
 //! | the checksum of a complete event object | `checksums/v1/<session>/<first seq>.json` |
-//! | a deletion mark | `deletions/v1/<session>/<life>.json`, or `<life>-kept.json` |
-//! | a redaction mark | `redactions/v1/<session>/<life>-<from>-<to>-<time>.json` |
-//! | a session's object in the layout `packed` | `events/v2/<session>/<life>-....ndjson.zst` |
+//! | a deletion tombstone | `deletions/v1/<session>/<incarnation>[-kept].json` |
+//! | a redaction tombstone | `redactions/v1/<session>/<incarnation>-<from>-<to>-<time>.json` |
+//! | a session's object in the layout `packed` | `events/v2/<session>/<incarnation>-....ndjson.zst` |
 //! | a pack | `packs/v2/<time>-<hash>.ndjson.zst` |
 //! | the archive's id and layout | `archive.json` |
 //! | the owner, in the layout `v1` | `owner.json` |
@@ -53,7 +53,7 @@ const RECORDS: &str = "records/v1/";
 const CHECKSUMS: &str = "checksums/v1/";
 pub const OWNER: &str = "owner.json";
 pub const COUNTERS: &str = "counters/v1/";
-pub const MARKS: &str = "deletions/v1/";
+pub const DELETIONS: &str = "deletions/v1/";
 pub const REDACTIONS: &str = "redactions/v1/";
 /// The prefix of sessions' objects in the layout `packed`.
 pub const PACKED: &str = "events/v2/";
@@ -189,27 +189,32 @@ pub fn checksum(session: &SessionId, start: Seq) -> String {
     format!("{}{start}.json", checksums(session))
 }
 
-/// A life as part of a key.
-pub(crate) fn life(life: &NumberedLife) -> String {
-    life_of(life.life.created_at, life.generation)
+/// An incarnation as part of a key.
+pub(crate) fn incarnation(incarnation: &NumberedLife) -> String {
+    incarnation_of(incarnation.life.created_at, incarnation.generation)
 }
 
-pub(crate) fn life_of(created_at: Micros, generation: u64) -> String {
+pub(crate) fn incarnation_of(created_at: Micros, generation: u64) -> String {
     format!("{:016}-{generation:x}", created_at.0)
 }
 
-/// The prefix of an id's deletion marks.
-pub(crate) fn marks(session: &SessionId) -> String {
-    format!("{MARKS}{}/", name(session))
+/// The prefix of an id's deletion tombstones.
+pub(crate) fn deletions(session: &SessionId) -> String {
+    format!("{DELETIONS}{}/", name(session))
 }
 
-pub fn mark(of: &NumberedLife, is_erasable: bool) -> String {
-    format!("{}{}{}.json", marks(of.session()), life(of), if is_erasable { "" } else { "-kept" })
+pub fn deletion(of: &NumberedLife, is_erasable: bool) -> String {
+    format!(
+        "{}{}{}.json",
+        deletions(of.session()),
+        incarnation(of),
+        if is_erasable { "" } else { "-kept" }
+    )
 }
 
-/// The prefix of a life's redaction marks.
+/// The prefix of an incarnation's redaction tombstones.
 pub(crate) fn redactions(of: &NumberedLife) -> String {
-    format!("{}{}-", redactions_of_id(of.session()), life(of))
+    format!("{}{}-", redactions_of_id(of.session()), incarnation(of))
 }
 
 pub(crate) fn redactions_of_id(session: &SessionId) -> String {

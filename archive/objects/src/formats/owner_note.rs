@@ -77,14 +77,14 @@ impl OwnerNote {
         self.seats.iter().find(|seat| seat.holder.node == node).copied()
     }
 
-    pub fn refused_lives(&self) -> impl Iterator<Item = Life> {
+    pub fn refused_incarnations(&self) -> impl Iterator<Item = Life> {
         self.refused.iter().filter_map(|(id, at)| {
             Some(Life { session: SessionId::new(id.as_str())?, created_at: Micros(*at) })
         })
     }
 
-    pub fn set_refused(&mut self, life: &Life, is_refused: bool) {
-        let entry = (life.session.as_str().to_owned(), life.created_at.0);
+    pub fn set_refused(&mut self, incarnation: &Life, is_refused: bool) {
+        let entry = (incarnation.session.as_str().to_owned(), incarnation.created_at.0);
         if !is_refused {
             self.refused.retain(|known| *known != entry);
         } else if !self.refused.contains(&entry) {

@@ -9,13 +9,13 @@ use model::ids::{Micros, Seq};
 use serde::{Deserialize, Serialize};
 
 use crate::formats::chunk::Checksum;
-use crate::formats::redaction_mark::Redactions;
-use crate::formats::sealed::{LifeMembers, seal, unseal};
+use crate::formats::redaction_tombstone::Redactions;
+use crate::formats::sealed::{IncarnationMembers, seal, unseal};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordDocument {
     /// An archive does not store its `number`.
-    pub life: NumberedLife,
+    pub incarnation: NumberedLife,
     /// The session's last event in this state.
     pub last_seq: Seq,
     pub updated_at: Micros,
@@ -28,7 +28,7 @@ pub struct RecordDocument {
 #[derive(Serialize, Deserialize)]
 struct Document {
     #[serde(flatten)]
-    life: LifeMembers,
+    incarnation: IncarnationMembers,
     last_seq: u64,
     updated_at: String,
     record: String,
@@ -37,16 +37,18 @@ struct Document {
 }
 
 impl RecordDocument {
-    pub fn new(life: NumberedLife, row: &SessionRow, record: Box<[u8]>) -> RecordDocument {
+    pub fn new(incarnation: NumberedLife, row: &SessionRow, record: Box<[u8]>) -> RecordDocument {
         let (last_seq, updated_at) = (row.last_seq, row.updated_at);
-        RecordDocument { life, last_seq, updated_at, record, open: None }
+        RecordDocument { incarnation, last_seq, updated_at, record, open: None }
     }
 
-    pub fn is_of(&self, life: &NumberedLife) -> bool {
-        (&self.life.life, self.life.generation) == (&life.life, life.generation)
+    pub fn is_of(&self, incarnation: &NumberedLife) -> bool {
+        (&self.incarnation.life, self.incarnation.generation)
+            == (&incarnation.life, incarnation.generation)
     }
 
-    /// Whether another record of the same life is newer. Neither compared value ever decreases.
+    /// Whether another record of the same incarnation is newer. Neither compared value ever
+    /// decreases.
     pub fn is_older_than(&self, other: &RecordDocument) -> bool {
         (self.last_seq, self.updated_at) < (other.last_seq, other.updated_at)
     }
@@ -67,7 +69,7 @@ impl RecordDocument {
 
     pub fn json(&self) -> String {
         seal(&Document {
-            life: LifeMembers::of(&self.life),
+            incarnation: IncarnationMembers::of(&self.incarnation),
             last_seq: self.last_seq.0,
             updated_at: self.updated_at.to_string(),
             record: STANDARD.encode(&self.record),
@@ -78,9 +80,9 @@ impl RecordDocument {
     /// # Errors
     /// If the document is damaged.
     pub fn parse(json: &[u8]) -> Result<RecordDocument, String> {
-        let Document { life, last_seq, updated_at, record, open } = unseal(json)?;
+        let Document { incarnation, last_seq, updated_at, record, open } = unseal(json)?;
         Ok(RecordDocument {
-            life: life.life()?,
+            incarnation: incarnation.incarnation()?,
             last_seq: Seq(last_seq),
             updated_at: updated_at.parse()?,
             record: STANDARD.decode(record).map_err(|error| error.to_string())?.into(),

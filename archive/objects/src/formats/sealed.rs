@@ -30,26 +30,26 @@ pub(crate) fn unseal<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     serde_json::from_str(sealed.content.get()).map_err(|error| error.to_string())
 }
 
-/// The members of a document that name a life.
+/// The members of a document that name an incarnation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LifeMembers {
+pub(crate) struct IncarnationMembers {
     id: String,
     created_at: String,
     #[serde(with = "hex")]
     generation: u64,
 }
 
-impl LifeMembers {
-    pub(crate) fn of(life: &NumberedLife) -> LifeMembers {
-        LifeMembers {
-            id: life.session().as_str().to_owned(),
-            created_at: life.life.created_at.to_string(),
-            generation: life.generation,
+impl IncarnationMembers {
+    pub(crate) fn of(incarnation: &NumberedLife) -> IncarnationMembers {
+        IncarnationMembers {
+            id: incarnation.session().as_str().to_owned(),
+            created_at: incarnation.life.created_at.to_string(),
+            generation: incarnation.generation,
         }
     }
 
-    /// The life. Its `number` is 0: an archive does not know it.
-    pub(crate) fn life(&self) -> Result<NumberedLife, String> {
+    /// The incarnation. Its `number` is 0: an archive does not know it.
+    pub(crate) fn incarnation(&self) -> Result<NumberedLife, String> {
         let id = SessionId::new(self.id.as_str()).ok_or("the id is empty")?;
         Ok(NumberedLife::new(id, self.created_at.parse()?, 0).with_generation(self.generation))
     }

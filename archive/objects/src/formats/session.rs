@@ -160,10 +160,11 @@ impl SessionDocument {
             && timestamp::is_same(&self.created_at, &other.created_at)
     }
 
-    /// Whether the document belongs to this life of its id.
-    pub fn is_of(&self, life: &NumberedLife) -> bool {
-        (self.id.as_str(), self.generation) == (life.session().as_str(), life.generation)
-            && timestamp::is_same(&self.created_at, &life.life.created_at.to_string())
+    /// Whether the document belongs to this incarnation of its id.
+    pub fn is_of(&self, incarnation: &NumberedLife) -> bool {
+        (self.id.as_str(), self.generation)
+            == (incarnation.session().as_str(), incarnation.generation)
+            && timestamp::is_same(&self.created_at, &incarnation.life.created_at.to_string())
     }
 
     pub(crate) fn version(&self) -> u64 {

@@ -5,16 +5,15 @@ use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
 use model::limits::ARCHIVE_PART_BYTES;
 
-use super::identity::{self, Label};
-use super::{Objects, erasure, tenant_layout};
+use super::Objects;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::{Line, digest, event, keys};
+use crate::identity::{self, Label};
 use crate::packed::folder::{self, Folder};
 use crate::packed::history::History;
-use crate::packed::part::{self, LifePart, SessionState};
-use crate::packed::replacing;
-use crate::store::{Layout, Store};
+use crate::packed::part::{self, Part, SessionState};
+use crate::store::{Browse, Layout, Store};
 
 impl<B: Bucket> Objects<B> {
     /// Has the archive continue in the layout `packed`. Nodes follow at their next check.
@@ -23,77 +22,63 @@ impl<B: Bucket> Objects<B> {
             if label.layout != Layout::V1 {
                 return Ok(None);
             }
-            let layout = if self.has_v1().await? { Layout::Mixed } else { Layout::Packed };
+            let layout = if self.v1.has_sessions().await? { Layout::Mixed } else { Layout::Packed };
             let owner = identity::owner_in_v1(self.bucket()).await?;
             Ok(Some(Label { layout, owner, ..label }))
         };
         identity::change(self.bucket(), switched).await
     }
 
-    /// Records that no session of `v1` is left, if that is so. Returns whether it is.
-    pub async fn finish_repacking(&self) -> ArchiveResult<bool> {
-        if self.has_v1().await? {
-            return Ok(false);
-        }
-        let finished = async |label: Label| {
-            let is_mixed = label.layout == Layout::Mixed;
-            Ok(is_mixed.then_some(Label { layout: Layout::Packed, ..label }))
-        };
-        identity::change(self.bucket(), finished).await.map(|()| true)
-    }
-
-    async fn has_v1(&self) -> ArchiveResult<bool> {
-        Ok(!self.bucket.list(keys::SESSIONS, None).await?.keys.is_empty())
-    }
-
     /// Converts a session of `v1`, and returns the number of its events. The old objects go only
     /// after the new ones were read back.
-    pub async fn repack(&self, session: &SessionId) -> ArchiveResult<u64> {
-        let Some(document) = self.session(session).await? else { return Ok(0) };
+    pub(super) async fn convert_session(&self, session: &SessionId) -> ArchiveResult<u64> {
+        let Some(document) = self.v1.session(session).await? else { return Ok(0) };
         let row = document.row(Seq(0)).map_err(ArchiveError::BadData)?;
-        let life = NumberedLife::of(&row, 0).with_generation(document.generation);
-        let bounds = self.bounds(session).await?;
+        let incarnation = NumberedLife::of(&row, 0).with_generation(document.generation);
+        let bounds = self.v1.bounds(session).await?;
         let (first, last) = bounds.unwrap_or((Seq(1), Seq(0)));
-        let context = self.context(session).await?;
-        let record = self.record(session).await?;
-        let record = record.filter(|it| it.is_of(&life) && it.last_seq == last);
+        let context = self.v1.context(session).await?;
+        let record = self.v1.record(session).await?;
+        let record = record.filter(|it| it.is_of(&incarnation) && it.last_seq == last);
         let record = record.filter(|it| row.updated_at <= it.updated_at).map(|it| it.record);
         let state = SessionState { document, context, record, updated_at: row.updated_at };
         // A server may have written the session anew, or an interrupted conversion.
-        let there = Folder::of_life(self.bucket(), &life).await?;
+        let there = Folder::of_incarnation(self.bucket(), &incarnation).await?;
         let is_there = there.newest().is_some_and(|newest| last <= newest.end.seq);
         if !is_there {
-            self.convert(&life, (first, last), state).await?;
+            self.write_parts(&incarnation, (first, last), state).await?;
         }
         // A redaction may have missed the new objects.
-        replacing::replace(self.bucket(), &life).await?;
+        self.packed.replace_redacted(&incarnation).await?;
         // The deletion may have removed the old objects before the new ones were there.
-        if self.is_deleted(&life).await? {
-            return self.erase(&life).await.map(|()| 0);
+        if self.is_deleted(&incarnation).await? {
+            return self.erase(&incarnation).await.map(|()| 0);
         }
-        self.read_back(&life, (first, last)).await?;
-        if self.bounds(session).await? != bounds {
+        self.read_back(&incarnation, (first, last)).await?;
+        if self.v1.bounds(session).await? != bounds {
             return Err(ArchiveError::BadData(format!("session {session} is still being written")));
         }
-        self.forget(&life);
-        tenant_layout::erase(&self.bucket, &life).await?;
-        erasure::erase(&self.bucket, &life).await?;
+        self.v1.erase_converted(&incarnation).await?;
         Ok(last.0 + 1 - first.0)
     }
 
     /// Checks that the packed objects have each event that `v1` still has. An interrupted
     /// conversion may have removed some.
-    async fn read_back(&self, life: &NumberedLife, (first, last): (Seq, Seq)) -> ArchiveResult<()> {
-        let (bucket, session) = (self.bucket(), life.session());
+    async fn read_back(
+        &self,
+        incarnation: &NumberedLife,
+        (first, last): (Seq, Seq),
+    ) -> ArchiveResult<()> {
+        let (bucket, session) = (self.bucket(), incarnation.session());
         let lacks =
             |seq| ArchiveError::BadData(format!("its packed objects lack event {seq} of v1"));
-        let folder = Folder::of_life(bucket, life).await?;
+        let folder = Folder::of_incarnation(bucket, incarnation).await?;
         let is_linked = folder.is_linked();
         let history = History::read(bucket, folder, &[]).await?;
         let history = history.filter(|_| is_linked).ok_or_else(|| lacks(first))?;
         let (mut next, mut packed) = (first, Vec::new());
         while next <= last {
-            for line in self.browse(session, next, keys::object_end(next)).await? {
+            for line in self.v1.events(session, next, keys::object_end(next)).await? {
                 if packed.last().is_none_or(|end: &Line| end.seq < line.seq) {
                     packed = history.events(bucket, line.seq).await?;
                 }
@@ -108,9 +93,9 @@ impl<B: Bucket> Objects<B> {
     }
 
     /// Writes a range of events as packed objects.
-    async fn convert(
+    async fn write_parts(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         (first, last): (Seq, Seq),
         state: SessionState,
     ) -> ArchiveResult<()> {
@@ -121,8 +106,8 @@ impl<B: Bucket> Objects<B> {
             let mut end = base.seq;
             let mut bytes = 0;
             while end < last && bytes < ARCHIVE_PART_BYTES {
-                let (next, session) = (end.next(), life.session());
-                let found = self.browse(session, next, keys::object_end(next)).await?;
+                let (next, session) = (end.next(), incarnation.session());
+                let found = self.v1.events(session, next, keys::object_end(next)).await?;
                 for line in found.into_iter().filter(|line| next <= line.seq && line.seq <= last) {
                     if line.seq == end.next() {
                         (end, bytes) = (line.seq, bytes + line.json.len());
@@ -138,9 +123,15 @@ impl<B: Bucket> Objects<B> {
             lines.splice(..0, part::overlap(earlier, &lines));
             let state = if end == last { state.clone() } else { state.without_record() };
             // Any state that a server writes later counts as newer.
-            let (life, captured_at) = (life.clone(), state.updated_at);
-            let part =
-                LifePart { life, state, captured_at, base, lines: lines.clone(), marks: Some(0) };
+            let (incarnation, captured_at) = (incarnation.clone(), state.updated_at);
+            let part = Part {
+                incarnation,
+                state,
+                captured_at,
+                base,
+                lines: lines.clone(),
+                tombstones: Some(0),
+            };
             folder::put(self.bucket(), &part.encode()).await?;
             if end == last {
                 return Ok(());

@@ -17,7 +17,7 @@ use super::packs;
 use super::part::Frame;
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all, redaction_objects};
 use crate::error::{ArchiveError, ArchiveResult};
-use crate::formats::{DeletionMark, RedactionMark, Redactions, keys};
+use crate::formats::{DeletionTombstone, RedactionTombstone, Redactions, keys};
 
 /// Sessions that are read together. At 30 ms a request that is 4,000 sessions a second.
 const SESSIONS_AT_ONCE: usize = 128;
@@ -48,67 +48,78 @@ pub struct Histories {
     pub next: Option<String>,
 }
 
-/// What marks say of lives. The keys are those of deletion marks, without their endings.
+/// What tombstones say of incarnations. The keys are those of deletion tombstones, without their
+/// endings.
 #[derive(Debug, Default)]
-pub struct Marked {
+pub struct Tombstones {
     deleted: BTreeSet<String>,
     redacted: BTreeMap<String, Redactions>,
 }
 
-impl Marked {
-    /// The marks of one id, or all.
-    pub async fn read(bucket: &impl Bucket, of: Option<&SessionId>) -> ArchiveResult<Marked> {
-        let prefix = of.map_or(keys::MARKS.to_owned(), keys::marks);
-        let deleted = Marked::read_deletions(bucket, &prefix).await?.deleted;
+impl Tombstones {
+    /// The tombstones of one id, or all.
+    pub async fn read(bucket: &impl Bucket, of: Option<&SessionId>) -> ArchiveResult<Tombstones> {
+        let prefix = of.map_or(keys::DELETIONS.to_owned(), keys::deletions);
+        let deleted = Tombstones::read_deletions(bucket, &prefix).await?.deleted;
         let mut redacted: BTreeMap<String, Redactions> = BTreeMap::new();
         let prefix = of.map_or(keys::REDACTIONS.to_owned(), keys::redactions_of_id);
         for key in list_all(bucket, &prefix).await? {
-            if let Some((name, life, redaction)) = redaction_objects::parse_key(&key) {
-                let key = format!("{name}/{}", keys::life_of(life.0, life.1));
+            if let Some((name, incarnation, redaction)) = redaction_objects::parse_key(&key) {
+                let key = format!("{name}/{}", keys::incarnation_of(incarnation.0, incarnation.1));
                 redacted.entry(key).or_default().0.push(redaction);
             }
         }
-        Ok(Marked { deleted, redacted })
+        Ok(Tombstones { deleted, redacted })
     }
 
-    async fn read_deletions(bucket: &impl Bucket, prefix: &str) -> ArchiveResult<Marked> {
+    async fn read_deletions(bucket: &impl Bucket, prefix: &str) -> ArchiveResult<Tombstones> {
         let keys = list_all(bucket, prefix).await?;
-        let life = |key: &String| {
-            let life = key.strip_prefix(keys::MARKS)?.strip_suffix(".json")?;
-            Some(life.strip_suffix("-kept").unwrap_or(life).to_owned())
+        let incarnation = |key: &String| {
+            let incarnation = key.strip_prefix(keys::DELETIONS)?.strip_suffix(".json")?;
+            Some(incarnation.strip_suffix("-kept").unwrap_or(incarnation).to_owned())
         };
-        let deleted = keys.iter().filter_map(life).collect();
-        Ok(Marked { deleted, ..Marked::default() })
+        let deleted = keys.iter().filter_map(incarnation).collect();
+        Ok(Tombstones { deleted, ..Tombstones::default() })
     }
 
-    pub fn of(deletions: &[DeletionMark], redactions: &[RedactionMark]) -> Marked {
+    pub fn of(deletions: &[DeletionTombstone], redactions: &[RedactionTombstone]) -> Tombstones {
         let mut redacted: BTreeMap<String, Redactions> = BTreeMap::new();
-        for mark in redactions {
-            redacted.entry(Marked::key(&mark.life)).or_default().0.push(mark.redaction);
+        for tombstone in redactions {
+            redacted
+                .entry(Tombstones::key(&tombstone.incarnation))
+                .or_default()
+                .0
+                .push(tombstone.redaction);
         }
-        Marked { deleted: deletions.iter().map(|mark| Marked::key(&mark.life)).collect(), redacted }
+        Tombstones {
+            deleted: deletions
+                .iter()
+                .map(|tombstone| Tombstones::key(&tombstone.incarnation))
+                .collect(),
+            redacted,
+        }
     }
 
     pub fn is_empty(&self) -> bool {
         self.deleted.is_empty() && self.redacted.is_empty()
     }
 
-    /// Whether a life has a deletion mark.
-    pub fn contains(&self, life: &NumberedLife) -> bool {
-        self.deleted.contains(&Marked::key(life))
+    /// Whether an incarnation has a deletion tombstone.
+    pub fn contains(&self, incarnation: &NumberedLife) -> bool {
+        self.deleted.contains(&Tombstones::key(incarnation))
     }
 
-    pub fn redactions(&self, life: &NumberedLife) -> Redactions {
-        self.redacted.get(&Marked::key(life)).cloned().unwrap_or_default()
+    pub fn redactions(&self, incarnation: &NumberedLife) -> Redactions {
+        self.redacted.get(&Tombstones::key(incarnation)).cloned().unwrap_or_default()
     }
 
-    fn key(life: &NumberedLife) -> String {
-        format!("{}/{}", keys::name(life.session()), keys::life(life))
+    fn key(incarnation: &NumberedLife) -> String {
+        format!("{}/{}", keys::name(incarnation.session()), keys::incarnation(incarnation))
     }
 
     fn has(&self, folder: &str, (created_at, generation): (Micros, u64)) -> bool {
         let name = &folder[keys::PACKED.len()..];
-        self.deleted.contains(&format!("{name}{}", keys::life_of(created_at, generation)))
+        self.deleted.contains(&format!("{name}{}", keys::incarnation_of(created_at, generation)))
     }
 }
 
@@ -135,7 +146,7 @@ impl Catalog {
                 self.packs.borrow_mut().insert(key.clone(), pack.damage);
                 let key: Rc<str> = key.as_str().into();
                 for frame in pack.frames {
-                    let folder = keys::packed_folder(frame.life.session());
+                    let folder = keys::packed_folder(frame.incarnation.session());
                     self.parts
                         .borrow_mut()
                         .entry(folder)
@@ -156,14 +167,14 @@ impl Catalog {
     pub async fn session(
         &self,
         bucket: &impl Bucket,
-        marked: &Marked,
+        tombstones: &Tombstones,
         session: &SessionId,
     ) -> ArchiveResult<Option<History>> {
         let folder = keys::packed_folder(session);
         let parts = self.parts_of(&folder);
         let keys = list_all(bucket, &folder).await?;
         let names = keys.iter().filter_map(|key| Name::parse(&key[folder.len()..])).collect();
-        living(bucket, marked, self.chosen.get(), folder, names, parts).await
+        living(bucket, tombstones, self.chosen.get(), folder, names, parts).await
     }
 
     fn parts_of(&self, folder: &str) -> Vec<Frame> {
@@ -174,7 +185,7 @@ impl Catalog {
     pub async fn page(
         &self,
         bucket: &impl Bucket,
-        marked: &Marked,
+        tombstones: &Tombstones,
         after: Option<&str>,
     ) -> ArchiveResult<Histories> {
         let (mut folders, next) = match self.ahead.take() {
@@ -191,7 +202,10 @@ impl Catalog {
         let reads = folders.into_iter().map(async |(folder, names)| {
             let names = names.iter().filter_map(|name| Name::parse(name)).collect();
             let parts = self.parts_of(&folder);
-            (folder.clone(), living(bucket, marked, self.chosen.get(), folder, names, parts).await)
+            (
+                folder.clone(),
+                living(bucket, tombstones, self.chosen.get(), folder, names, parts).await,
+            )
         });
         let reads = stream::iter(reads).buffer_unordered(SESSIONS_AT_ONCE).collect::<Vec<_>>();
         // The next page repeats a listing that fails here.
@@ -211,7 +225,7 @@ impl Catalog {
                 Err(error) => return Err(error),
             }
         }
-        page.sessions.sort_by_cached_key(|history| keys::name(history.life.session()));
+        page.sessions.sort_by_cached_key(|history| keys::name(history.incarnation.session()));
         Ok(page)
     }
 }
@@ -225,30 +239,38 @@ fn misnamed(folder: &str, names: &[String]) -> impl Iterator<Item = String> {
     })
 }
 
-/// The history of the life without a mark. An id has several only if two clusters have used it.
+/// The history of the incarnation without a tombstone. An id has several only if two clusters have
+/// used it.
 async fn living(
     bucket: &impl Bucket,
-    marked: &Marked,
+    tombstones: &Tombstones,
     chosen: Option<Micros>,
     folder: String,
     names: Vec<Name>,
     parts: Vec<Frame>,
 ) -> ArchiveResult<Option<History>> {
     let mut all: Vec<&Name> = names.iter().chain(parts.iter().map(|part| &part.name)).collect();
-    all.retain(|it| !marked.has(&folder, it.life()) && chosen.is_none_or(|at| at == it.created_at));
+    all.retain(|it| {
+        !tombstones.has(&folder, it.incarnation()) && chosen.is_none_or(|at| at == it.created_at)
+    });
     all.sort_by_key(|name| name.captured_at);
     // Generations are imports of one session. The one that was written last counts.
-    let mut lives: BTreeMap<Micros, u64> = all.iter().map(|name| name.life()).collect();
-    if 1 < lives.len() {
-        // A running cluster may have deleted a session and reused its id since `marked` was read.
-        let prefix = format!("{}{}", keys::MARKS, &folder[keys::PACKED.len()..]);
-        let marked = Marked::read_deletions(bucket, &prefix).await?;
-        lives.retain(|created_at, generation| !marked.has(&folder, (*created_at, *generation)));
+    let mut incarnations: BTreeMap<Micros, u64> =
+        all.iter().map(|name| name.incarnation()).collect();
+    if 1 < incarnations.len() {
+        // A running cluster may have deleted a session and reused its id since `tombstones` was
+        // read.
+        let prefix = format!("{}{}", keys::DELETIONS, &folder[keys::PACKED.len()..]);
+        let tombstones = Tombstones::read_deletions(bucket, &prefix).await?;
+        incarnations
+            .retain(|created_at, generation| !tombstones.has(&folder, (*created_at, *generation)));
     }
     let mut found: Option<History> = None;
-    for life in lives {
-        let names = names.iter().filter(|name| name.life() == life).copied().collect();
-        let parts: Vec<Frame> = parts.iter().filter(|it| it.name.life() == life).cloned().collect();
+    for incarnation in incarnations {
+        let names =
+            names.iter().filter(|name| name.incarnation() == incarnation).copied().collect();
+        let parts: Vec<Frame> =
+            parts.iter().filter(|it| it.name.incarnation() == incarnation).cloned().collect();
         let objects = Folder::new(folder.clone(), names).with_returned(&parts);
         let Some(history) = History::read(bucket, objects, &parts).await? else { continue };
         if let Some(earlier) = &found {
@@ -259,12 +281,12 @@ async fn living(
         found = Some(history);
     }
     Ok(found.map(|history| {
-        let redactions = marked.redactions(&history.life);
+        let redactions = tombstones.redactions(&history.incarnation);
         history.masked(redactions)
     }))
 }
 
-/// Checks two unmarked sessions of one id.
+/// Checks two sessions of one id that have no tombstones.
 ///
 /// # Errors
 /// Unless the first had expired when the second was created. A restore leaves such sessions behind.

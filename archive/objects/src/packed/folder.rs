@@ -1,4 +1,4 @@
-//! The objects of one life in the layout `packed`.
+//! The objects of one incarnation in the layout `packed`.
 //!
 //! Each object names the digest of the history that it continues, so the objects form a chain.
 //! Objects outside the chain come from two writers that copied the same events in different steps,
@@ -33,16 +33,20 @@ pub struct Folder {
 
 /// Stores a part as an object of its session.
 pub async fn put(bucket: &impl Bucket, frame: &Frame) -> ArchiveResult<()> {
-    let key = format!("{}{}", keys::packed_folder(frame.life.session()), frame.name);
+    let key = format!("{}{}", keys::packed_folder(frame.incarnation.session()), frame.name);
     bucket.put(&key, frame.bytes.clone(), &Only::Always).await.map(drop)
 }
 
-pub(crate) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
-    delete_all(bucket, &keys_of(bucket, life).await?).await
+pub(crate) async fn erase(bucket: &impl Bucket, incarnation: &NumberedLife) -> ArchiveResult<()> {
+    delete_all(bucket, &keys_of(bucket, incarnation).await?).await
 }
 
-async fn keys_of(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<Vec<String>> {
-    let prefix = format!("{}{}-", keys::packed_folder(life.session()), keys::life(life));
+async fn keys_of(bucket: &impl Bucket, incarnation: &NumberedLife) -> ArchiveResult<Vec<String>> {
+    let prefix = format!(
+        "{}{}-",
+        keys::packed_folder(incarnation.session()),
+        keys::incarnation(incarnation)
+    );
     list_all(bucket, &prefix).await
 }
 
@@ -52,8 +56,12 @@ impl Folder {
         Folder { prefix, names, returned: Vec::new() }
     }
 
-    pub async fn of_life(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<Folder> {
-        let (prefix, keys) = (keys::packed_folder(life.session()), keys_of(bucket, life).await?);
+    pub async fn of_incarnation(
+        bucket: &impl Bucket,
+        incarnation: &NumberedLife,
+    ) -> ArchiveResult<Folder> {
+        let (prefix, keys) =
+            (keys::packed_folder(incarnation.session()), keys_of(bucket, incarnation).await?);
         let names = keys.iter().filter_map(|key| Name::parse(key.strip_prefix(&prefix)?)).collect();
         Ok(Folder::new(prefix, names))
     }
@@ -174,7 +182,7 @@ impl Folder {
             }
             let keys = list_all(bucket, &self.prefix).await?;
             let names = keys.iter().filter_map(|key| Name::parse(&key[self.prefix.len()..]));
-            let newest = names.filter(|it| it.replaces(&name)).max_by_key(|it| it.marks);
+            let newest = names.filter(|it| it.replaces(&name)).max_by_key(|it| it.tombstones);
             let missing =
                 || ArchiveError::BadData(format!("object {} is missing", self.key(&name)));
             name = newest.ok_or_else(missing)?;
@@ -199,7 +207,7 @@ impl Folder {
             ));
         }
         let (frame, state) = Frame::open(body).map_err(|why| ArchiveError::damaged(&key, &why))?;
-        if frame.name != *name || keys::packed_folder(frame.life.session()) != self.prefix {
+        if frame.name != *name || keys::packed_folder(frame.incarnation.session()) != self.prefix {
             return Err(ArchiveError::damaged(&key, "its content belongs to another name"));
         }
         Ok(Some((frame, state)))
@@ -232,7 +240,8 @@ impl Folder {
             return Ok(Vec::new());
         };
         let chain = self.chain(name.end.digest);
-        // An object that reaches the mark and is not in the mark's chain may be another history.
+        // An object that reaches the watermark and is not in the watermark's chain may be another
+        // history.
         if let Some(stored) = stored.filter(|stored| stored.seq <= name.end.seq)
             && name.end != stored
             && self.passes(bucket, &chain, stored).await? != Some(true)

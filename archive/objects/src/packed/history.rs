@@ -1,4 +1,4 @@
-//! All that the layout `packed` has of one life: its objects, and the later parts in packs.
+//! All that the layout `packed` has of one incarnation: its objects, and the later parts in packs.
 
 use model::archived::Point;
 use model::ending::NumberedLife;
@@ -13,7 +13,7 @@ use crate::formats::{Line, Redactions, chunk, digest};
 
 #[derive(Debug)]
 pub struct History {
-    pub life: NumberedLife,
+    pub incarnation: NumberedLife,
     /// The newest state, and the name of the part that has it.
     pub state: SessionState,
     pub(crate) newest: Name,
@@ -29,11 +29,11 @@ pub struct History {
 }
 
 impl History {
-    /// Joins the objects and the parts of one life. Usually that takes one request. The packs must
-    /// have been read before the folder was listed: a pack goes once objects cover it.
+    /// Joins the objects and the parts of one incarnation. Usually that takes one request. The
+    /// packs must have been read before the folder was listed: a pack goes once objects cover it.
     ///
     /// # Errors
-    /// [`ArchiveError::BadData`] if the life has two histories, or a gap after its objects.
+    /// [`ArchiveError::BadData`] if the incarnation has two histories, or a gap after its objects.
     pub async fn read(
         bucket: &impl Bucket,
         folder: Folder,
@@ -73,7 +73,7 @@ impl History {
         }
         if let Some(part) = waiting.first() {
             let (session, first, last) =
-                (part.life.session(), end.seq.next(), part.name.first.0 - 1);
+                (part.incarnation.session(), end.seq.next(), part.name.first.0 - 1);
             let text =
                 format!("the archive lacks the events {first} to {last} of session {session}");
             return Err(ArchiveError::BadData(text));
@@ -85,9 +85,19 @@ impl History {
             (None, Some(head)) => folder.get(bucket, &head).await?,
             (None, None) => return Ok(None),
         };
-        let (life, newest) = (frame.life, frame.name);
+        let (incarnation, newest) = (frame.incarnation, frame.name);
         let redactions = Redactions::default();
-        Ok(Some(History { life, state, newest, stored, tail, folder, chain, earlier, redactions }))
+        Ok(Some(History {
+            incarnation,
+            state,
+            newest,
+            stored,
+            tail,
+            folder,
+            chain,
+            earlier,
+            redactions,
+        }))
     }
 
     /// Hides redacted text that its objects and packs may still have.

@@ -1,5 +1,5 @@
-//! The name of a session's object in the layout `packed`. A listing of names shows a life's whole
-//! history and its branches, so a reader gets only the object that it needs.
+//! The name of a session's object in the layout `packed`. A listing of names shows an incarnation's
+//! whole history and its branches, so a reader gets only the object that it needs.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use model::redaction::Ranges;
 pub(crate) const EXTENSION: &str = ".ndjson.zst";
 
 /// `<created_at>-<generation>-<first>-<last>-<base>-<digest>-<updated_at>-<version>-<captured_at>`,
-/// then `-r<marks>` if it has that number, and `-<hash>`.
+/// then `-r<tombstones>` if it has that number, and `-<hash>`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Name {
     pub created_at: Micros,
@@ -28,9 +28,9 @@ pub struct Name {
     pub version: u64,
     /// When a node read the state. It orders changes that leave the other two as they are.
     pub captured_at: Micros,
-    /// How many redaction marks of the events up to `end` were applied to it. `None` if its events
-    /// were read with its state, so that it has the redactions up to `updated_at`.
-    pub marks: Option<u64>,
+    /// How many redaction tombstones of the events up to `end` were applied to it. `None` if its
+    /// events were read with its state, so that it has the redactions up to `updated_at`.
+    pub tombstones: Option<u64>,
     /// The digest of the object's bytes.
     pub hash: u64,
 }
@@ -43,7 +43,7 @@ impl Name {
         let (first, last, base) = (Seq(next(10)?), Seq(next(10)?), next(16)?);
         let end = Point { seq: last, digest: next(16)? };
         let (updated_at, version, captured_at) = (Micros(next(16)?), next(16)?, Micros(next(16)?));
-        let marks = match fields.next_if(|field| field.starts_with('r')) {
+        let tombstones = match fields.next_if(|field| field.starts_with('r')) {
             Some(field) => Some(field[1..].parse().ok()?),
             None => None,
         };
@@ -58,23 +58,24 @@ impl Name {
             updated_at,
             version,
             captured_at,
-            marks,
+            tombstones,
             hash,
         };
         is_sound.then_some(name)
     }
 
-    /// Orders the states of one life, the newest last.
+    /// Orders the states of one incarnation, the newest last.
     pub(crate) fn recency(&self) -> (Seq, Micros, u64, Micros, Option<u64>) {
-        (self.end.seq, self.updated_at, self.version, self.captured_at, self.marks)
+        (self.end.seq, self.updated_at, self.version, self.captured_at, self.tombstones)
     }
 
     /// Whether a redaction has put this object in the place of another one.
     pub(crate) fn replaces(&self, other: &Name) -> bool {
-        other.marks < self.marks && *other == Name { marks: other.marks, hash: other.hash, ..*self }
+        other.tombstones < self.tombstones
+            && *other == Name { tombstones: other.tombstones, hash: other.hash, ..*self }
     }
 
-    pub(crate) fn life(&self) -> (Micros, u64) {
+    pub(crate) fn incarnation(&self) -> (Micros, u64) {
         (self.created_at, self.generation)
     }
 
@@ -89,12 +90,12 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Name { created_at, generation, first, end, base, marks, hash, .. } = self;
+        let Name { created_at, generation, first, end, base, tombstones, hash, .. } = self;
         write!(f, "{:016}-{generation:x}-{:012}-{:012}", created_at.0, first.0, end.seq.0)?;
         write!(f, "-{base:016x}-{:016x}", end.digest)?;
         write!(f, "-{:x}-{:x}-{:x}", self.updated_at.0, self.version, self.captured_at.0)?;
-        if let Some(marks) = marks {
-            write!(f, "-r{marks}")?;
+        if let Some(tombstones) = tombstones {
+            write!(f, "-r{tombstones}")?;
         }
         write!(f, "-{hash:016x}{EXTENSION}")
     }

@@ -18,7 +18,7 @@ use model::redaction::Ranges;
 use super::folder::{self, Folder};
 use super::history::History;
 use super::name::Name;
-use super::part::{Frame, LifePart};
+use super::part::{Frame, Part};
 use super::{packs, replacing};
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all, deletion_objects};
 use crate::error::{ArchiveError, ArchiveResult};
@@ -29,15 +29,15 @@ type Gaps = BTreeMap<NumberedLife, Ranges>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Adopted {
-    /// The lives that the removed packs held.
-    pub lives: Vec<NumberedLife>,
+    /// The incarnations that the removed packs held.
+    pub incarnations: Vec<NumberedLife>,
     /// Descriptions of damaged packs among them.
     pub damage: Vec<String>,
     /// Whether more packs are old enough.
     pub has_more: bool,
 }
 
-/// What to do with parts that do not follow their life's objects.
+/// What to do with parts that do not follow their incarnation's objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AtGap {
     /// Clocks differ, so a pack that is not due may have the events between them. An object after
@@ -58,18 +58,18 @@ pub(crate) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> Archiv
         let pack = packs::get(bucket, &key).await?;
         for frame in pack.frames {
             bytes += frame.bytes.len();
-            parts.entry(frame.life.clone()).or_default().push(frame);
+            parts.entry(frame.incarnation.clone()).or_default().push(frame);
         }
         adopted.damage.extend(pack.damage);
         keys.push(key);
     }
-    adopted.lives = parts.keys().cloned().collect();
+    adopted.incarnations = parts.keys().cloned().collect();
     let mut gaps = cover_all(bucket, &parts, AtGap::Defer).await?;
     while !gaps.is_empty() {
         let mut filled = find_earlier_parts(bucket, &keys, &gaps).await?;
-        for (life, earlier) in &mut filled {
-            earlier.extend(parts.remove(life).into_iter().flatten());
-            gaps.remove(life);
+        for (incarnation, earlier) in &mut filled {
+            earlier.extend(parts.remove(incarnation).into_iter().flatten());
+            gaps.remove(incarnation);
         }
         cover_all(bucket, &filled, AtGap::Write).await?;
     }
@@ -79,18 +79,19 @@ pub(crate) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> Archiv
 }
 
 /// Searches the packs that are not `adopted` for the events of the gaps. The result has as many of
-/// the lives as fit into memory, and at least one.
+/// the incarnations as fit into memory, and at least one.
 async fn find_earlier_parts(
     bucket: &impl Bucket,
     adopted: &[String],
     gaps: &Gaps,
 ) -> ArchiveResult<Parts> {
-    let mut found: Parts = gaps.keys().map(|life| (life.clone(), Vec::new())).collect();
+    let mut found: Parts =
+        gaps.keys().map(|incarnation| (incarnation.clone(), Vec::new())).collect();
     let (keys, mut bytes) = (packs::list(bucket).await?, 0);
     for key in keys.iter().filter(|key| adopted.binary_search(key).is_err()) {
         for frame in packs::get(bucket, key).await?.frames {
-            if let Some(parts) = found.get_mut(&frame.life)
-                && frame.name.has_any(&gaps[&frame.life])
+            if let Some(parts) = found.get_mut(&frame.incarnation)
+                && frame.name.has_any(&gaps[&frame.incarnation])
             {
                 bytes += frame.bytes.len();
                 // A slice would keep the whole pack in memory.
@@ -108,15 +109,17 @@ async fn find_earlier_parts(
 async fn cover_all(bucket: &impl Bucket, parts: &Parts, at_gap: AtGap) -> ArchiveResult<Gaps> {
     let mut gaps = Gaps::new();
     for some in Vec::from_iter(parts).chunks(REQUESTS_AT_ONCE) {
-        let covered = join_all(some.iter().map(|(life, parts)| cover(bucket, life, parts, at_gap)));
-        for ((life, _), gap) in some.iter().zip(covered.await) {
-            gaps.extend(gap?.map(|gap| ((*life).clone(), gap)));
+        let covered = join_all(
+            some.iter().map(|(incarnation, parts)| cover(bucket, incarnation, parts, at_gap)),
+        );
+        for ((incarnation, _), gap) in some.iter().zip(covered.await) {
+            gaps.extend(gap?.map(|gap| ((*incarnation).clone(), gap)));
         }
     }
     Ok(gaps)
 }
 
-/// The events between a life's objects and `last` that none of the parts has.
+/// The events between an incarnation's objects and `last` that none of the parts has.
 fn gap(folder: &Folder, parts: &[Frame], last: Seq) -> Ranges {
     // The first events of a session may be in another archive.
     let origin = parts.iter().find(|part| part.name.base == 0).map_or(Seq(1), |it| it.name.first);
@@ -125,26 +128,30 @@ fn gap(folder: &Folder, parts: &[Frame], last: Seq) -> Ranges {
     Ranges::of(first, last).without(&held.collect())
 }
 
-/// Writes what a life's objects lack of these parts, or returns the gap for which they wait.
+/// Writes what an incarnation's objects lack of these parts, or returns the gap for which they
+/// wait.
 async fn cover(
     bucket: &impl Bucket,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     parts: &[Frame],
     at_gap: AtGap,
 ) -> ArchiveResult<Option<Ranges>> {
-    let folder = Folder::of_life(bucket, life).await?;
+    let folder = Folder::of_incarnation(bucket, incarnation).await?;
     let newest = parts.iter().map(|part| part.name).max_by_key(|name| name.recency());
-    let newest = newest.expect("a life has a part");
+    let newest = newest.expect("an incarnation has a part");
     let is_covered = folder
         .newest()
         .is_some_and(|head| head.end == newest.end && newest.recency() <= head.recency());
     let returned = folder.returned_parts(parts);
-    // An earlier attempt may have written objects, and failed before it applied the marks.
-    let is_copy = |name: &Name| name.marks.is_some() || parts.iter().any(|it| it.name == *name);
+    // An earlier attempt may have written objects, and failed before it applied the tombstones.
+    let is_copy =
+        |name: &Name| name.tombstones.is_some() || parts.iter().any(|it| it.name == *name);
     let has_copies = folder.names().iter().any(is_copy);
-    if (is_covered && returned.is_empty()) || deletion_objects::is_erasable(bucket, life).await? {
+    if (is_covered && returned.is_empty())
+        || deletion_objects::is_erasable(bucket, incarnation).await?
+    {
         if has_copies {
-            apply_marks(bucket, life).await?;
+            apply_tombstones(bucket, incarnation).await?;
         }
         return Ok(None);
     }
@@ -173,17 +180,17 @@ async fn cover(
         }
         Err(error) => return Err(error),
     }
-    apply_marks(bucket, life).await.map(|()| None)
+    apply_tombstones(bucket, incarnation).await.map(|()| None)
 }
 
 /// A redaction or a deletion may have missed the objects of an adoption.
-async fn apply_marks(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
-    match replacing::replace(bucket, life).await {
+async fn apply_tombstones(bucket: &impl Bucket, incarnation: &NumberedLife) -> ArchiveResult<()> {
+    match replacing::replace(bucket, incarnation).await {
         Ok(()) | Err(ArchiveError::BadData(_)) => {}
         Err(error) => return Err(error),
     }
-    if deletion_objects::is_erasable(bucket, life).await? {
-        folder::erase(bucket, life).await?;
+    if deletion_objects::is_erasable(bucket, incarnation).await? {
+        folder::erase(bucket, incarnation).await?;
     }
     Ok(())
 }
@@ -196,10 +203,16 @@ async fn put_tail(bucket: &impl Bucket, history: History) -> ArchiveResult<()> {
         let (lines, later) = rest.split_at(count);
         let state = &history.state;
         let state = if later.is_empty() { state.clone() } else { state.without_record() };
-        let (life, captured_at) = (history.life.clone(), history.newest.captured_at);
+        let (incarnation, captured_at) = (history.incarnation.clone(), history.newest.captured_at);
         // The events may be from before a redaction that the state has.
-        let part =
-            LifePart { life, state, captured_at, base, lines: lines.to_vec(), marks: Some(0) };
+        let part = Part {
+            incarnation,
+            state,
+            captured_at,
+            base,
+            lines: lines.to_vec(),
+            tombstones: Some(0),
+        };
         folder::put(bucket, &part.encode()).await?;
         if later.is_empty() {
             return Ok(());

@@ -1,6 +1,6 @@
-//! A part: consecutive events of one life and the session's state after them, as NDJSON in one zstd
-//! frame. The first line has the state. Each line begins with the session's id, so that programs
-//! can read many objects together.
+//! A part: consecutive events of one incarnation and the session's state after them, as NDJSON in
+//! one zstd frame. The first line has the state. Each line begins with the session's id, so that
+//! programs can read many objects together.
 
 use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Read};
@@ -38,22 +38,22 @@ pub struct SessionState {
 }
 
 #[derive(Debug, Clone)]
-pub struct LifePart {
-    pub life: NumberedLife,
+pub struct Part {
+    pub incarnation: NumberedLife,
     pub state: SessionState,
     pub captured_at: Micros,
     /// The history that it continues.
     pub base: Point,
     /// Consecutive events. They may begin before the end of `base`, and do not end before it.
     pub lines: Vec<Line>,
-    /// See [`Name::marks`].
-    pub marks: Option<u64>,
+    /// See [`Name::tombstones`].
+    pub tombstones: Option<u64>,
 }
 
 /// A part as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    pub life: NumberedLife,
+    pub incarnation: NumberedLife,
     pub name: Name,
     pub bytes: Bytes,
 }
@@ -73,8 +73,8 @@ struct Header {
     #[serde(with = "hex")]
     digest: u64,
     captured_at: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    marks: Option<u64>,
+    #[serde(rename = "marks", default, skip_serializing_if = "Option::is_none")]
+    tombstones: Option<u64>,
     state: SessionDocument,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     context: Option<ContextDocument>,
@@ -109,9 +109,9 @@ thread_local! {
     };
 }
 
-impl LifePart {
+impl Part {
     pub fn encode(&self) -> Frame {
-        let LifePart { life, state, captured_at, base, lines, marks } = self;
+        let Part { incarnation, state, captured_at, base, lines, tombstones } = self;
         let end = digest::after(*base, &lines[lines.partition_point(|it| it.seq <= base.seq)..]);
         let first = lines.first().map_or(end.seq.next(), |line| line.seq);
         let part = Header {
@@ -120,12 +120,12 @@ impl LifePart {
             base: base.digest,
             digest: end.digest,
             captured_at: captured_at.to_string(),
-            marks: *marks,
+            tombstones: *tombstones,
             state: state.document.clone(),
             context: state.context.clone(),
             record: state.record.as_ref().map(|record| STANDARD.encode(record)),
         };
-        let session = life.session().as_str().to_owned();
+        let session = incarnation.session().as_str().to_owned();
         let start = line_start(&session);
         let first_line = serde_json::to_string(&FirstLine { session, part });
         let first_line = first_line.expect("text and numbers can be written");
@@ -142,18 +142,18 @@ impl LifePart {
         let mut bytes = bytes.expect("the buffer has room for any input");
         bytes.shrink_to_fit();
         let name = Name {
-            created_at: life.life.created_at,
-            generation: life.generation,
+            created_at: incarnation.life.created_at,
+            generation: incarnation.generation,
             first,
             end,
             base: base.digest,
             updated_at: state.updated_at,
             version: state.document.version(),
             captured_at: *captured_at,
-            marks: *marks,
+            tombstones: *tombstones,
             hash: digest::of_bytes(&bytes),
         };
-        Frame { life: life.clone(), name, bytes: bytes.into() }
+        Frame { incarnation: incarnation.clone(), name, bytes: bytes.into() }
     }
 }
 
@@ -182,14 +182,14 @@ impl Frame {
             updated_at: row.updated_at,
             version: row.version,
             captured_at: part.captured_at.parse()?,
-            marks: part.marks,
+            tombstones: part.tombstones,
             hash: digest::of_bytes(&bytes),
         };
-        let life = NumberedLife::of(&row, 0).with_generation(name.generation);
+        let incarnation = NumberedLife::of(&row, 0).with_generation(name.generation);
         let record = part.record.map(|record| STANDARD.decode(record)).transpose().map_err(text)?;
         let (document, context, record) = (part.state, part.context, record.map(Into::into));
         let state = SessionState { document, context, record, updated_at: row.updated_at };
-        Ok((Frame { life, name, bytes }, state))
+        Ok((Frame { incarnation, name, bytes }, state))
     }
 
     pub(crate) fn state(&self) -> Result<SessionState, String> {
@@ -199,7 +199,7 @@ impl Frame {
     /// The part's events as clients see them.
     pub fn lines(&self) -> Result<Vec<Line>, String> {
         let mut text = self.text()?;
-        let start = line_start(self.life.session().as_str());
+        let start = line_start(self.incarnation.session().as_str());
         let ends: Vec<usize> = memchr_iter(b'\n', &text).collect();
         let mut ranges = Vec::with_capacity(ends.len());
         for pair in ends.windows(2) {

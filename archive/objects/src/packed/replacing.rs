@@ -7,24 +7,24 @@ use model::ids::Seq;
 
 use super::folder::{self, Folder};
 use super::name::Name;
-use super::part::{Frame, LifePart, SessionState};
+use super::part::{Frame, Part, SessionState};
 use crate::bucket::{Bucket, redaction_objects};
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::{Redactions, digest};
 
-/// Applies all marks of a life to its objects. Names show which objects lack a mark, so a
-/// repetition costs two listings.
-pub(crate) async fn replace(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
-    let marks = redaction_objects::of_life(bucket, life).await?;
-    if marks.is_empty() {
+/// Applies all tombstones of an incarnation to its objects. Names show which objects lack a
+/// tombstone, so a repetition costs two listings.
+pub(crate) async fn replace(bucket: &impl Bucket, incarnation: &NumberedLife) -> ArchiveResult<()> {
+    let tombstones = redaction_objects::of_incarnation(bucket, incarnation).await?;
+    if tombstones.is_empty() {
         return Ok(());
     }
-    let (folder, mut damage) = (Folder::of_life(bucket, life).await?, None);
-    for name in folder.names().iter().filter(|name| lacks_mark(name, &marks)) {
-        match replace_object(bucket, &folder, name, &marks).await {
+    let (folder, mut damage) = (Folder::of_incarnation(bucket, incarnation).await?, None);
+    for name in folder.names().iter().filter(|name| lacks_tombstone(name, &tombstones)) {
+        match replace_object(bucket, &folder, name, &tombstones).await {
             Ok(()) => {}
             // Nothing can be read from it, and it never had the events.
-            Err(ArchiveError::BadData(_)) if !marks.touch(name.first, name.end.seq) => {}
+            Err(ArchiveError::BadData(_)) if !tombstones.touch(name.first, name.end.seq) => {}
             // The text must leave the other objects all the same.
             Err(error @ ArchiveError::BadData(_)) => damage = Some(error),
             Err(error) => return Err(error),
@@ -37,33 +37,33 @@ async fn replace_object(
     bucket: &impl Bucket,
     folder: &Folder,
     name: &Name,
-    marks: &Redactions,
+    tombstones: &Redactions,
 ) -> ArchiveResult<()> {
     let key = folder.key(name);
     // Another node has replaced it.
     let Some((frame, _)) = folder.get_exactly(bucket, name).await? else { return Ok(()) };
     let mut part = frame.part().map_err(|why| ArchiveError::damaged(&key, &why))?;
-    part.mask(marks);
-    part.marks = Some(count_up_to(marks, name.end.seq));
+    part.mask(tombstones);
+    part.tombstones = Some(count_up_to(tombstones, name.end.seq));
     folder::put(bucket, &part.encode()).await?;
     bucket.delete(&key).await
 }
 
 /// An object after the redacted events counts too, because of its record.
-fn lacks_mark(name: &Name, marks: &Redactions) -> bool {
-    let count = count_up_to(marks, name.end.seq);
-    match name.marks {
-        None => !marks.after_state(name.end.seq, name.updated_at).is_empty(),
-        // The marks of a life only grow, so their number tells them.
+fn lacks_tombstone(name: &Name, tombstones: &Redactions) -> bool {
+    let count = count_up_to(tombstones, name.end.seq);
+    match name.tombstones {
+        None => !tombstones.after_state(name.end.seq, name.updated_at).is_empty(),
+        // The tombstones of an incarnation only grow, so their number tells them.
         Some(applied) => applied < count,
     }
 }
 
-fn count_up_to(marks: &Redactions, last: Seq) -> u64 {
-    marks.0.iter().filter(|it| it.from <= last).count() as u64
+fn count_up_to(tombstones: &Redactions, last: Seq) -> u64 {
+    tombstones.0.iter().filter(|it| it.from <= last).count() as u64
 }
 
-impl LifePart {
+impl Part {
     /// Replaces redacted events, and drops what an earlier state knows of them.
     pub(crate) fn mask(&mut self, redactions: &Redactions) {
         redactions.mask(&mut self.lines);
@@ -85,7 +85,7 @@ impl SessionState {
 
 impl Frame {
     /// The part that was encoded.
-    pub(crate) fn part(&self) -> Result<LifePart, String> {
+    pub(crate) fn part(&self) -> Result<Part, String> {
         let (lines, name) = (self.lines()?, self.name);
         // The name has the digest of the base, but not its seq.
         let mut base = name.end;
@@ -99,7 +99,14 @@ impl Frame {
         if base.digest != name.base {
             return Err("its events do not match its digest".to_owned());
         }
-        let (life, state) = (self.life.clone(), self.state()?);
-        Ok(LifePart { life, state, captured_at: name.captured_at, base, lines, marks: name.marks })
+        let (incarnation, state) = (self.incarnation.clone(), self.state()?);
+        Ok(Part {
+            incarnation,
+            state,
+            captured_at: name.captured_at,
+            base,
+            lines,
+            tombstones: name.tombstones,
+        })
     }
 }

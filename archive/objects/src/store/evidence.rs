@@ -1,6 +1,7 @@
 //! What an archive shows a node that compares itself with it.
 
 use model::api::SessionRow;
+use model::archived::Point;
 use model::ending::NumberedLife;
 use model::ids::Seq;
 use model::redaction::Ranges;
@@ -10,8 +11,7 @@ use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::OwnerNote;
 use crate::formats::digest::hex;
 use crate::formats::sealed::{seal, unseal};
-use crate::packed::name::Name;
-use crate::store::Store;
+use crate::store::Browse;
 
 /// A number that one node raises after it has changed the archive. The other fields let any node
 /// write a lost identity again.
@@ -43,15 +43,23 @@ pub enum Remains {
     Counter,
 }
 
-/// What an archive holds of one life, outside packs.
+/// What an archive holds of one incarnation, outside packs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Holding {
     pub events: Ranges,
-    /// Its objects in the layout `packed`.
-    pub names: Vec<Name>,
+    /// One for each of its objects in the layout `packed`, in the order of their last events.
+    pub links: Vec<Link>,
     /// Its newest state. The `last_seq` is that of the record.
     pub row: Option<SessionRow>,
     pub record: Option<Box<[u8]>>,
+}
+
+/// An object's place in a history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Link {
+    /// The digest of the history that it continues; 0 if it is the first object.
+    pub base: u64,
+    pub end: Point,
 }
 
 impl Counter {
@@ -71,13 +79,17 @@ impl Counter {
 }
 
 impl Holding {
-    /// The state of a life in the layout `v1` or in PostgreSQL, without its events.
-    pub async fn of_documents(store: &impl Store, life: &NumberedLife) -> ArchiveResult<Holding> {
-        let Some(document) = store.session(life.session()).await?.filter(|it| it.is_of(life))
+    /// The state of an incarnation that is stored under its id, without its events.
+    pub async fn of_documents(
+        store: &impl Browse,
+        incarnation: &NumberedLife,
+    ) -> ArchiveResult<Holding> {
+        let Some(document) =
+            store.session(incarnation.session()).await?.filter(|it| it.is_of(incarnation))
         else {
             return Ok(Holding::default());
         };
-        let record = store.record(life.session()).await?.filter(|it| it.is_of(life));
+        let record = store.record(incarnation.session()).await?.filter(|it| it.is_of(incarnation));
         let row = document.row(record.as_ref().map_or(Seq(0), |it| it.last_seq));
         let (row, record) = (Some(row.map_err(ArchiveError::BadData)?), record.map(|it| it.record));
         Ok(Holding { row, record, ..Holding::default() })

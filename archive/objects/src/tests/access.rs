@@ -23,13 +23,13 @@ fn fails_after(seconds: u64, node: &Process, bucket: &Memory) -> bool {
 #[test]
 fn only_a_successful_probe_ends_the_failure_of_an_idle_node() {
     let bucket = Memory::default();
-    let (life, row) = session("a", 1);
+    let (incarnation, row) = session("a", 1);
     let node = Process::start(&bucket, 1);
     node.check(1);
     let keys = bucket.keys("");
 
     bucket.is_full.set(true);
-    node.run(1, node.worker.write_events(&life, &row, &lines(&life, 1, 3, "text")));
+    node.run(1, node.worker.write_events(&incarnation, &row, &lines(&incarnation, 1, 3, "text")));
     assert!(!fails_after(25, &node, &bucket));
     assert!(fails_after(10, &node, &bucket));
     assert!(fails_after(600, &node, &bucket), "reads succeed, but prove nothing");
@@ -47,12 +47,12 @@ fn only_a_successful_probe_ends_the_failure_of_an_idle_node() {
 #[test]
 fn a_single_failed_write_is_no_failure_of_access() {
     let bucket = Memory::default();
-    let (life, row) = session("a", 1);
+    let (incarnation, row) = session("a", 1);
     let node = Process::start(&bucket, 1);
     node.check(1);
 
     bucket.is_full.set(true);
-    node.run(1, node.worker.write_session(&life, &row, None));
+    node.run(1, node.worker.write_session(&incarnation, &row, None));
     bucket.is_full.set(false);
     assert!(!fails_after(30, &node, &bucket));
 }

@@ -47,8 +47,8 @@ fn only_evicted_events_prove_a_lost_identity() {
         (2, 3, false, None),
         (2, 3, true, Some(new)),
     ] {
-        let (bucket, (life, row)) = (Memory::default(), session("a", 1));
-        done(bucket.node().write(&life, &row, &lines(&life, 1, 3, "text"))).unwrap();
+        let (bucket, (incarnation, row)) = (Memory::default(), session("a", 1));
+        done(bucket.node().write(&incarnation, &row, &lines(&incarnation, 1, 3, "text"))).unwrap();
         bucket.objects.borrow_mut().remove(keys::ARCHIVE);
         let (before, node) = (bucket.keys(""), Process::start(&bucket, 1));
         assert!(node.check(1).error.is_some());
@@ -78,12 +78,12 @@ fn an_outage_of_the_store_gives_no_copy_the_seat() {
 
 #[test]
 fn a_check_that_writes_nothing_does_not_hide_refused_writes() {
-    let (bucket, (life, row)) = (Memory::default(), session("a", 1));
+    let (bucket, (incarnation, row)) = (Memory::default(), session("a", 1));
     let node = Process::start(&bucket, 1);
     let archive = node.check(1).id.unwrap();
     bucket.is_full.set(true);
-    assert!(node.run(1, node.worker.write_session(&life, &row, None)).refuses_writes);
-    let status = node.run(1, node.worker.check_living(archive, &life));
+    assert!(node.run(1, node.worker.write_session(&incarnation, &row, None)).refuses_writes);
+    let status = node.run(1, node.worker.check_living(archive, &incarnation));
     assert!(status.refuses_writes && !status.refuses_reads);
     // Another node may have taken the write over.
     assert!(!node.check(180).refuses_writes);

@@ -5,7 +5,7 @@ use model::ids::Seq;
 
 use crate::formats::Line;
 use crate::formats::chunk::{body, fitting, merge, parse};
-use crate::store::ArchiveError;
+use crate::store::{ArchiveError, Conflict};
 
 fn line(seq: u64, payload: &str) -> Line {
     let json = format!(
@@ -51,7 +51,7 @@ fn merging() {
     assert_eq!(merge(lines(&[]), &lines(&[5])), Ok(lines(&[5])));
     assert_eq!(
         merge(lines(&[1, 2, 3]), &[line(2, "{\"a\":1}")]),
-        Err(ArchiveError::Conflict(Seq(2)))
+        Err(ArchiveError::Conflict(Conflict::Event(Seq(2))))
     );
 }
 

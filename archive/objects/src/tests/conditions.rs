@@ -25,8 +25,8 @@ fn check(replacements: u64, keeps_conditions: bool) {
     };
     let objects =
         Objects::new(Disturbed { memory: Memory::default(), keeps_conditions, before }, 4);
-    let Identity { id, conditional, .. } = done(objects.identify(None)).unwrap();
-    assert_eq!((id, conditional), (ArchiveId(1), keeps_conditions));
+    let Identity { id, capabilities, .. } = done(objects.identify(None)).unwrap();
+    assert_eq!((id, capabilities.has_conditional_writes), (ArchiveId(1), keeps_conditions));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Which sessions are copied first, and what is read, written and marked.
+//! Which sessions are copied first, and what is read and written, and the watermarks.
 
 use std::time::Duration;
 
@@ -35,39 +35,39 @@ fn lacking(id: &str, tenant: &str, archived: u64, last: u64) -> UnarchivedRow {
     }
 }
 
-/// Copies a session whose events are available up to `last_seq`. Returns the mark and the ranges
-/// that were read.
+/// Copies a session whose events are available up to `last_seq`. Returns the watermark and the
+/// ranges that were read.
 fn copied(has_room: bool, last_seq: u64, row: UnarchivedRow) -> (Option<u64>, Vec<(u64, u64)>) {
     let bucket = Memory::default();
     bucket.is_full.set(!has_room);
     let node = TestNode { last_seq, ..TestNode::on(&bucket) };
-    let mark = done(copy(&node, ARCHIVE, row, Duration::MAX));
-    (mark.map(|seq| seq.0), node.reads.take())
+    let watermark = done(copy(&node, ARCHIVE, row, Duration::MAX));
+    (watermark.map(|seq| seq.0), node.reads.take())
 }
 
 #[test]
 fn a_turn_ends_with_the_first_write_after_its_deadline() {
     let node = TestNode::on(&Memory::default());
-    let mark = done(copy(&node, ARCHIVE, lacking("s", "a", 0, 2_000), Duration::ZERO));
-    assert_eq!(mark, Some(Seq(768)));
+    let watermark = done(copy(&node, ARCHIVE, lacking("s", "a", 0, 2_000), Duration::ZERO));
+    assert_eq!(watermark, Some(Seq(768)));
 }
 
 #[test]
 fn b21_whole_objects_are_written_up_to_a_limit_per_session() {
-    let (mark, given) = copied(true, u64::MAX, lacking("s", "a", 300, 900));
-    assert_eq!((mark, given), (Some(1_024), vec![(257, 1_024)]));
-    let (mark, given) = copied(true, u64::MAX, lacking("s", "a", 0, 100_000));
-    assert_eq!((mark, given.len()), (Some(5_376), 7), "5,000 events at a time");
+    let (watermark, given) = copied(true, u64::MAX, lacking("s", "a", 300, 900));
+    assert_eq!((watermark, given), (Some(1_024), vec![(257, 1_024)]));
+    let (watermark, given) = copied(true, u64::MAX, lacking("s", "a", 0, 100_000));
+    assert_eq!((watermark, given.len()), (Some(5_376), 7), "5,000 events at a time");
     let next = |archived| copied(true, u64::MAX, lacking("s", "a", archived, 16_128)).0;
     assert_eq!([next(0), next(5_376), next(10_752)], [5_376, 10_752, 16_128].map(Some));
 }
 
 #[test]
-fn b21_a_session_is_marked_up_to_the_last_stored_event() {
+fn a_watermark_ends_with_the_last_stored_event() {
     let bucket = Memory { lacks_conditions: true, ..Memory::default() };
     let node = TestNode { last_seq: 900, ..TestNode::on(&bucket) };
-    let mark = done(copy(&node, ARCHIVE, lacking("s", "a", 300, 900), Duration::MAX));
-    assert_eq!(mark, Some(Seq(768)), "the store takes only complete objects");
+    let watermark = done(copy(&node, ARCHIVE, lacking("s", "a", 300, 900), Duration::MAX));
+    assert_eq!(watermark, Some(Seq(768)), "the store takes only complete objects");
     assert_eq!(copied(true, 0, lacking("s", "a", 300, 900)).0, None);
     let changed = |archived, last| {
         let row = lacking("s", "a", archived, last);
@@ -76,7 +76,7 @@ fn b21_a_session_is_marked_up_to_the_last_stored_event() {
     assert_eq!(copied(false, u64::MAX, changed(300, 900)), (None, vec![]), "the row comes first");
     assert_eq!(copied(true, 0, changed(300, 900)).0, Some(300), "the row is there");
     assert_eq!(copied(true, 0, changed(0, 0)).0, Some(0));
-    assert_eq!(copied(true, 0, changed(0, 900)).0, None, "a first mark has events");
+    assert_eq!(copied(true, 0, changed(0, 900)).0, None, "a first watermark has events");
 }
 
 #[test]

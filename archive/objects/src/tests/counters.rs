@@ -5,8 +5,8 @@ use std::cell::Cell;
 use super::disturbed::Disturbed;
 use super::memory::{Memory, done};
 use crate::Objects;
-use crate::store::Store;
 use crate::store::evidence::Counter;
+use crate::store::{Store, WriteOutcome};
 
 #[test]
 fn a_rollback_during_a_raise_is_noticed() {
@@ -23,7 +23,7 @@ fn a_rollback_during_a_raise_is_noticed() {
         let read = || done(objects.counter("a")).unwrap().unwrap().count;
         let raise = |found, count| {
             let new = Counter { count, archive: 1, owner: None, written_at: count };
-            done(objects.replace_counter("a", found, &new)).unwrap()
+            done(objects.replace_counter("a", found, &new)).unwrap() == WriteOutcome::Written
         };
         assert!(raise(0, 1));
         let past = objects.bucket().memory.objects.borrow().clone();

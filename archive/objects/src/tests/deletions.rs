@@ -1,4 +1,4 @@
-//! Deletion marks, late writers and checksums in the layout `v1`.
+//! Deletion tombstones, late writers and checksums in the layout `v1`.
 
 use model::archived::EraseStep;
 use model::ending::NumberedLife;
@@ -9,18 +9,18 @@ use crate::Objects;
 use crate::archiver::comparing::first_to_keep;
 use crate::erasure::deletion_steps::{end_turn, erase_step};
 use crate::formats::{RecordDocument, keys};
-use crate::store::{ArchiveError, Store};
+use crate::store::{ArchiveError, Browse, Conflict, Store};
 
 const DELETED_AT: Micros = Micros(20_000_000);
 const DAY: u64 = 24 * 60 * 60 * 1_000_000;
 
-fn delete(node: &Objects<Memory>, life: &NumberedLife) {
+fn delete(node: &Objects<Memory>, incarnation: &NumberedLife) {
     let what = EraseStep::Objects { archive: ArchiveId(7), deleted_at: DELETED_AT };
-    done(erase_step(node, life, what)).unwrap();
+    done(erase_step(node, incarnation, what)).unwrap();
 }
 
 #[test]
-fn a_late_writer_undoes_its_writes_and_leaves_the_next_life_whole() {
+fn a_late_writer_undoes_its_writes_and_leaves_the_next_incarnation_whole() {
     for is_swept in [false, true] {
         let bucket = Memory::default();
         let (hung, leader) = (bucket.node(), bucket.node());
@@ -36,7 +36,7 @@ fn a_late_writer_undoes_its_writes_and_leaves_the_next_life_whole() {
             let record = RecordDocument::new(old.clone(), &old_row, [1].into());
             assert_eq!(
                 done(end_turn(&hung, &old, Some(&record))),
-                Err(ArchiveError::Conflict(Seq(0)))
+                Err(ArchiveError::Conflict(Conflict::Incarnation))
             );
         }
         assert_eq!(bucket.with_text("secret"), [""; 0]);
@@ -46,12 +46,15 @@ fn a_late_writer_undoes_its_writes_and_leaves_the_next_life_whole() {
 }
 
 #[test]
-fn an_import_of_a_deleted_session_is_another_life() {
+fn an_import_of_a_deleted_session_is_another_incarnation() {
     let node = Memory::default().node();
     let (deleted, row) = session("a", 10);
     let (imported, events) = (deleted.clone().with_generation(9), lines(&deleted, 1, 5, "a"));
     delete(&node, &deleted);
-    assert_eq!(done(node.write(&deleted, &row, &events)), Err(ArchiveError::Conflict(Seq(0))));
+    assert_eq!(
+        done(node.write(&deleted, &row, &events)),
+        Err(ArchiveError::Conflict(Conflict::Incarnation))
+    );
     done(node.write(&imported, &row, &events)).unwrap();
     delete(&node, &deleted);
     done(node.sweep(DELETED_AT, None)).unwrap();
@@ -60,18 +63,18 @@ fn an_import_of_a_deleted_session_is_another_life() {
 }
 
 #[test]
-fn a_mark_keeps_events_that_forks_need_and_goes_after_thirty_days() {
+fn a_tombstone_keeps_events_that_forks_need_and_goes_after_thirty_days() {
     let bucket = Memory::default();
-    let (node, (life, row)) = (bucket.node(), session("a", 10));
-    done(node.write(&life, &row, &lines(&life, 1, 5, "shared"))).unwrap();
+    let (node, (incarnation, row)) = (bucket.node(), session("a", 10));
+    done(node.write(&incarnation, &row, &lines(&incarnation, 1, 5, "shared"))).unwrap();
     let what = EraseStep::Mark { archive: ArchiveId(7), deleted_at: DELETED_AT };
-    done(erase_step(&node, &life, what)).unwrap();
+    done(erase_step(&node, &incarnation, what)).unwrap();
     let sweep = |days| done(node.sweep(Micros(DELETED_AT.0 + days * DAY), None)).unwrap();
     sweep(31);
-    assert_eq!((bucket.with_text("shared").len(), bucket.keys(keys::MARKS).len()), (1, 1));
-    delete(&node, &life);
+    assert_eq!((bucket.with_text("shared").len(), bucket.keys(keys::DELETIONS).len()), (1, 1));
+    delete(&node, &incarnation);
     sweep(29);
-    assert_eq!((bucket.with_text("shared").len(), bucket.keys(keys::MARKS).len()), (0, 2));
+    assert_eq!((bucket.with_text("shared").len(), bucket.keys(keys::DELETIONS).len()), (0, 2));
     sweep(31);
     assert_eq!(bucket.keys(""), [keys::ARCHIVE]);
 }
@@ -79,13 +82,13 @@ fn a_mark_keeps_events_that_forks_need_and_goes_after_thirty_days() {
 #[test]
 fn no_changed_bit_of_an_object_is_returned() {
     let bucket = Memory::default();
-    let (node, (life, row)) = (bucket.node(), session("a", 10));
-    let events = lines(&life, 1, 258, "pay 100");
-    done(node.write(&life, &row, &events)).unwrap();
-    done(node.write_record(&RecordDocument::new(life.clone(), &row, [1].into()))).unwrap();
+    let (node, (incarnation, row)) = (bucket.node(), session("a", 10));
+    let events = lines(&incarnation, 1, 258, "pay 100");
+    done(node.write(&incarnation, &row, &events)).unwrap();
+    done(node.write_record(&RecordDocument::new(incarnation.clone(), &row, [1].into()))).unwrap();
     for (start, step, expected) in [(1, 97, &events[..256]), (257, 1, &events[256..])] {
-        let key = keys::events(life.session(), Seq(start));
-        let read = || done(node.read(&life, None, Seq(start), Seq(start + 1)));
+        let key = keys::events(incarnation.session(), Seq(start));
+        let read = || done(node.read(&incarnation, None, Seq(start), Seq(start + 1)));
         let bytes = bucket.objects.borrow()[&key].len();
         for place in (0..bytes).step_by(step) {
             bucket.flip(&key, place);
@@ -97,7 +100,7 @@ fn no_changed_bit_of_an_object_is_returned() {
 }
 
 #[test]
-fn a_sweep_spares_a_life_that_has_lost_its_document() {
+fn a_sweep_spares_an_incarnation_that_has_lost_its_document() {
     let bucket = Memory::default();
     let (node, (old, _), (new, row)) = (bucket.node(), session("a", 10), session("a", 30));
     delete(&node, &old);

@@ -76,7 +76,7 @@ impl Memory {
         check_pause: Duration,
         identity_age_max: Duration,
     ) -> MemoryWorker {
-        let board = Arc::new(StatusBoard::new("s3", String::new(), 1, directory));
+        let board = Arc::new(StatusBoard::new(String::new(), 1, directory));
         let read_cache = ReadCacheSettings {
             bytes_max: 0,
             reclaim_permille: 250,
@@ -224,10 +224,10 @@ pub(super) fn session(id: &str, second: u64) -> (NumberedLife, SessionRow) {
     (NumberedLife::of(&row, 0), row)
 }
 
-/// Events with a text, timed right after the creation of a life.
-pub(super) fn lines(life: &NumberedLife, first: u64, last: u64, text: &str) -> Vec<Line> {
+/// Events with a text, timed right after the creation of an incarnation.
+pub(super) fn lines(incarnation: &NumberedLife, first: u64, last: u64, text: &str) -> Vec<Line> {
     let line = |seq| {
-        let at = Micros(life.life.created_at.0 + seq);
+        let at = Micros(incarnation.life.created_at.0 + seq);
         let json = format!(r#"{{"seq":{seq},"type":"t","payload":"{text}","inserted_at":"{at}"}}"#);
         Line { seq: Seq(seq), json: json.into() }
     };

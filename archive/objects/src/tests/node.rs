@@ -82,16 +82,16 @@ impl Node for TestNode {
 
     async fn read_events(
         &self,
-        life: &Life,
+        incarnation: &Life,
         _: Option<Kind>,
         page: EventsPage,
     ) -> Option<Vec<Event>> {
         let first = page.cursor.0 + 1;
         let last = self.last_seq.min(page.cursor.0 + u64::from(page.limit));
         self.reads.borrow_mut().push((first, last));
-        let life = NumberedLife::new(life.session.clone(), life.created_at, 0);
+        let incarnation = NumberedLife::new(incarnation.session.clone(), incarnation.created_at, 0);
         Some(
-            lines(&life, first, last, "")
+            lines(&incarnation, first, last, "")
                 .into_iter()
                 .map(|it| Event::new(it.seq, it.json))
                 .collect(),

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -54,20 +55,21 @@ impl Bucket for Refusing {
 
 #[test]
 fn a_refused_object_is_written_once_a_minute_and_others_at_once() {
-    let paced = Paced::new(Refusing::default());
+    let bucket = Arc::<Refusing>::default();
+    let paced = Paced::new(Arc::clone(&bucket));
     // Whether a write succeeds, and whether it reached the store.
     let put = |key: &str, second: u64| {
-        paced.bucket.now.set(second);
+        bucket.now.set(second);
         let write = pin!(paced.put(key, Bytes::new(), &Only::Always));
         let Poll::Ready(put) = write.poll(&mut Context::from_waker(Waker::noop())) else {
             panic!("nothing waits")
         };
-        (put.is_ok(), !paced.bucket.asked.take().is_empty())
+        (put.is_ok(), !bucket.asked.take().is_empty())
     };
     assert_eq!([put("a", 0), put("a", 1)], [(true, true); 2]);
-    paced.bucket.refuses.set(true);
+    bucket.refuses.set(true);
     assert_eq!(put("a", 2), (false, true));
-    paced.bucket.refuses.set(false);
+    bucket.refuses.set(false);
     assert_eq!([put("a", 3), put("a", 61)], [(false, false); 2]);
     assert_eq!([put("b", 61), put("b", 61), put("a", 62)], [(true, true); 3]);
     assert_eq!([put("a", 121), put("a", 122)], [(false, false), (true, true)], "once a minute");

@@ -26,12 +26,12 @@ use crate::erasure::deletion_steps::erase_step;
 use crate::erasure::redaction_steps;
 use crate::formats::{Line, Redactions, keys};
 use crate::ownership::{Holder, NodeDirectory};
-use crate::packed::catalog::{Catalog, Marked};
+use crate::packed::catalog::{Catalog, Tombstones};
 use crate::packed::folder::Folder;
 use crate::packed::history::History;
 use crate::packed::name::Name;
 use crate::packed::packs::PackWatch;
-use crate::store::{ArchiveError, Layout, Store};
+use crate::store::{Administer, ArchiveError, Layout, Repacking, Store};
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
 const MINUTE: u64 = 60;
@@ -92,9 +92,10 @@ impl Node {
     }
 
     fn append(&self, id: &str, count: u64, text: &str) {
-        let ((life, row), mut sessions) = (session(id, 10), self.sessions.borrow_mut());
+        let ((incarnation, row), mut sessions) = (session(id, 10), self.sessions.borrow_mut());
         let new = Session { row, events: Vec::new(), progress: None, elsewhere: Seq(0) };
-        let Session { row, events, .. } = sessions.entry(life.session().clone()).or_insert(new);
+        let Session { row, events, .. } =
+            sessions.entry(incarnation.session().clone()).or_insert(new);
         let timed = NumberedLife::new(row.id.clone(), Micros(row.created_at.0 + self.delay), 0);
         events.extend(lines(&timed, row.last_seq.0 + 1, row.last_seq.0 + count, text));
         row.last_seq.0 += count;
@@ -108,20 +109,20 @@ impl Node {
     }
 
     fn get(&self, id: &str) -> Session {
-        self.sessions.borrow()[life(id).session()].clone()
+        self.sessions.borrow()[incarnation(id).session()].clone()
     }
 
     fn delete(&self, id: &str) {
-        self.sessions.borrow_mut().remove(life(id).session());
+        self.sessions.borrow_mut().remove(incarnation(id).session());
         let what = EraseStep::Objects { archive: ARCHIVE, deleted_at: self.wall() };
-        done(erase_step(&self.objects, &life(id), what)).unwrap();
+        done(erase_step(&self.objects, &incarnation(id), what)).unwrap();
     }
 
     /// Redacts events in the node's state alone.
     fn redact(&self, id: &str, from: u64, to: u64) -> Redaction {
         let redaction = Redaction { from: Seq(from), to: Seq(to), at: self.wall() };
         let mut sessions = self.sessions.borrow_mut();
-        let Session { row, events, .. } = sessions.get_mut(life(id).session()).unwrap();
+        let Session { row, events, .. } = sessions.get_mut(incarnation(id).session()).unwrap();
         Redactions(vec![redaction]).mask(events);
         row.redacted.add(Seq(from), Seq(to));
         row.updated_at = redaction.at;
@@ -131,7 +132,7 @@ impl Node {
     fn may_evict(&self, id: &str) -> bool {
         let Session { events, progress, .. } = self.get(id);
         let stored = progress.map(|progress| progress.stored);
-        done(first_to_keep(&self.objects, &life(id), stored, &events)).unwrap().is_none()
+        done(first_to_keep(&self.objects, &incarnation(id), stored, &events)).unwrap().is_none()
     }
 }
 
@@ -145,7 +146,7 @@ pub(super) fn archive_turns(bucket: &Memory, turns: u64, events: u64, text: &str
     node.get("a").progress.unwrap().stored
 }
 
-fn life(id: &str) -> NumberedLife {
+fn incarnation(id: &str) -> NumberedLife {
     session(id, 10).0
 }
 
@@ -189,11 +190,11 @@ impl archiver::Node for Node {
 
     async fn read_events(
         &self,
-        life: &Life,
+        incarnation: &Life,
         _: Option<Kind>,
         page: EventsPage,
     ) -> Option<Vec<Event>> {
-        let lines = self.sessions.borrow().get(&life.session)?.events.clone();
+        let lines = self.sessions.borrow().get(&incarnation.session)?.events.clone();
         if 0 < self.hang.get() {
             self.bucket.now.update(|now| now + Duration::from_secs(self.hang.take()));
             self.delete("a");
@@ -203,8 +204,8 @@ impl archiver::Node for Node {
         Some(events.inspect(|_| self.events_read.update(|count| count + 1)).collect())
     }
 
-    async fn mark_packed(&self, _: ArchiveId, marks: Vec<PackedMark>) -> bool {
-        for PackedMark { session, point, is_stored, .. } in marks {
+    async fn mark_packed(&self, _: ArchiveId, watermarks: Vec<PackedMark>) -> bool {
+        for PackedMark { session, point, is_stored, .. } in watermarks {
             if let Some(Session { progress, .. }) = self.sessions.borrow_mut().get_mut(&session) {
                 *progress = Some(progress.unwrap_or_default().after(point, is_stored));
             }
@@ -265,11 +266,11 @@ impl Clock for Node {
 
 /// The events of all sessions that a restore finds, and its reports of damage.
 fn restore(bucket: &Memory) -> (BTreeMap<String, Vec<Line>>, Vec<String>) {
-    let (catalog, marked) = (Catalog::default(), done(Marked::read(bucket, None)).unwrap());
+    let (catalog, tombstones) = (Catalog::default(), done(Tombstones::read(bucket, None)).unwrap());
     done(catalog.refresh(bucket)).unwrap();
     let (mut sessions, mut damage, mut after) = (BTreeMap::new(), catalog.damage(), None);
     loop {
-        let page = done(catalog.page(bucket, &marked, after.as_deref())).unwrap();
+        let page = done(catalog.page(bucket, &tombstones, after.as_deref())).unwrap();
         damage.extend(page.damaged);
         for history in page.sessions {
             let mut events: Vec<Line> = Vec::new();
@@ -281,7 +282,7 @@ fn restore(bucket: &Memory) -> (BTreeMap<String, Vec<Line>>, Vec<String>) {
             }
             let record = history.state.record.as_deref();
             assert!(record.is_none_or(|record| record == history.last().0.to_le_bytes()));
-            assert!(sessions.insert(history.life.session().to_string(), events).is_none());
+            assert!(sessions.insert(history.incarnation.session().to_string(), events).is_none());
         }
         after = page.next;
         if after.is_none() {
@@ -310,7 +311,7 @@ fn a_chat_costs_one_put_and_is_whole_after_each_flush() {
         requests = (requests.0 + bucket.requests.get().0, requests.1 + bucket.requests.get().1);
         assert_whole(&node);
     }
-    // These sessions are older than the copier, so each costs a look for a deletion mark.
+    // These sessions are older than the copier, so each costs a look for a deletion tombstone.
     // Each flush also confirms the archive's identity.
     assert_eq!(requests, (20 + 4, 4 + 20));
     assert_eq!((bucket.keys(keys::PACKS).len(), bucket.keys(keys::PACKED).len()), (0, 20));
@@ -355,7 +356,8 @@ fn the_newest_hundred_events_take_a_list_and_a_get() {
         node.flush(2 * MINUTE);
     }
     let (Session { events, progress, .. }, _) = (node.get("a"), node.bucket.requests.take());
-    let read = done(node.objects.read(&life("a"), progress.map(|it| it.stored), Seq(55), Seq(154)));
+    let read =
+        done(node.objects.read(&incarnation("a"), progress.map(|it| it.stored), Seq(55), Seq(154)));
     assert_eq!((read.unwrap(), node.bucket.requests.get()), (events[54..].to_vec(), (2, 0)));
 }
 
@@ -374,10 +376,10 @@ fn a_chain_that_begins_later_hides_no_event() {
         assert_eq!(node.bucket.keys(keys::PACKED).len(), 2);
         let Session { mut events, progress, .. } = node.get("a");
         let stored = progress.map(|it| it.stored);
-        let read = done(node.objects.read(&life("a"), stored, Seq(1), Seq(5))).unwrap();
+        let read = done(node.objects.read(&incarnation("a"), stored, Seq(1), Seq(5))).unwrap();
         assert!(read.starts_with(&events[..5]), "{elsewhere}, {added}");
 
-        let folder = done(Folder::of_life(&node.bucket, &life("a"))).unwrap();
+        let folder = done(Folder::of_incarnation(&node.bucket, &incarnation("a"))).unwrap();
         let history = done(History::read(&node.bucket, folder, &[])).unwrap().unwrap();
         let find = |seq| {
             let lines = done(history.events(&node.bucket, Seq(seq))).unwrap();
@@ -410,7 +412,7 @@ fn another_cluster_covers_the_packs_of_a_lost_one() {
     Node::on(&lost.bucket).flush(3 * HOUR);
     assert_eq!(lost.bucket.keys(keys::PACKS), [""; 0]);
     assert_whole(&lost);
-    // The same cluster returns, and continues from its own marks.
+    // The same cluster returns, and continues from its own watermarks.
     let back = lost.copy();
     back.append("a", 1, "token");
     back.flush(2 * MINUTE);
@@ -460,7 +462,7 @@ fn assert_returned_packs_fill_the_gap(first: u64, second: u64) {
     let is_attachable = || {
         let catalog = Catalog::default();
         done(catalog.refresh(&node.bucket)).unwrap();
-        let page = done(catalog.page(&node.bucket, &Marked::default(), None)).unwrap();
+        let page = done(catalog.page(&node.bucket, &Tombstones::default(), None)).unwrap();
         page.sessions[0].is_attachable()
     };
     assert_whole(&node);
@@ -485,7 +487,7 @@ fn a_part_that_begins_within_the_newest_object_does_not_take_its_place() {
     let stale = progress();
     node.append("a", 3, "token");
     node.flush(2 * MINUTE);
-    // The next pack is written before the mark of that object applies.
+    // The next pack is written before the watermark of that object applies.
     node.sessions.borrow_mut().values_mut().for_each(|session| session.progress = stale);
     node.append("a", 5, "token");
     node.flush(5);
@@ -511,13 +513,13 @@ fn a_part_that_spans_a_lost_object_and_the_newest_one_fills_the_gap() {
 fn assert_later_part_fills_the_gap(counts: [u64; 3]) {
     let node = Node::on(&Memory::default());
     let progress = || node.sessions.borrow().values().next().unwrap().progress;
-    let marks = counts.map(|count| {
+    let watermarks = counts.map(|count| {
         node.append("a", count, "token");
         node.flush(2 * MINUTE);
         progress()
     });
     let lost = node.bucket.keys(keys::PACKED).remove(1);
-    node.sessions.borrow_mut().values_mut().for_each(|session| session.progress = marks[0]);
+    node.sessions.borrow_mut().values_mut().for_each(|session| session.progress = watermarks[0]);
     node.append("a", 10, "token");
     node.flush(5);
     node.bucket.objects.borrow_mut().remove(&lost);
@@ -536,8 +538,8 @@ fn a_failed_adoption_does_not_let_a_check_hide_refused_writes() {
     let adopt = || node.run(1, node.worker.adopt(archive, Micros(0), 0));
     lost.bucket.is_full.set(true);
     assert!(adopt().refuses_writes);
-    node.run(1, node.worker.write_session(&life("a"), &lost.get("a").row, None));
-    assert!(node.run(1, node.worker.check_living(archive, &life("a"))).refuses_writes);
+    node.run(1, node.worker.write_session(&incarnation("a"), &lost.get("a").row, None));
+    assert!(node.run(1, node.worker.check_living(archive, &incarnation("a"))).refuses_writes);
     assert!(adopt().refuses_writes);
     lost.bucket.is_full.set(false);
     assert!(!adopt().refuses_writes);
@@ -556,7 +558,10 @@ fn histories_that_diverge_are_each_read_and_never_evicted_or_restored() {
     for node in [&node, &backup] {
         let Session { events, progress, .. } = node.get("a");
         let stored = progress.map(|progress| progress.stored);
-        assert_eq!(done(node.objects.read(&life("a"), stored, Seq(11), Seq(11))), Ok(events));
+        assert_eq!(
+            done(node.objects.read(&incarnation("a"), stored, Seq(11), Seq(11))),
+            Ok(events)
+        );
         assert!(!node.may_evict("a"));
     }
     let (sessions, damage) = restore(&node.bucket);
@@ -575,7 +580,7 @@ fn a_chain_passes_by_a_branch_that_ends_early() {
         updated_at: Micros(1),
         version: 1,
         captured_at: Micros(first),
-        marks: None,
+        tombstones: None,
         hash: 0,
     };
     let names = [(1, 5), (6, 20), (11, 15), (16, 20), (21, 30)].map(name);
@@ -634,24 +639,25 @@ fn a_changed_bit_is_reported_and_spares_the_other_parts_of_a_pack() {
         node.bucket.flip(pack, place);
     }
     node.flush(2 * MINUTE);
-    node.bucket.flip(&node.bucket.keys(&keys::packed_folder(life("a").session()))[0], 30);
-    let read = done(node.objects.read(&life("a"), None, Seq(1), Seq(5)));
+    node.bucket.flip(&node.bucket.keys(&keys::packed_folder(incarnation("a").session()))[0], 30);
+    let read = done(node.objects.read(&incarnation("a"), None, Seq(1), Seq(5)));
     assert!(matches!(read, Err(ArchiveError::BadData(_))) && !node.may_evict("a"), "{read:?}");
 }
 
 #[test]
 fn sessions_of_v1_are_read_before_and_after_repacking() {
     let bucket = Memory::default();
-    let (old, (life, row)) = (bucket.node(), session("a", 10));
-    let events = lines(&life, 1, 2_500, &"x".repeat(2_000));
-    done(old.write(&life, &row, &events)).unwrap();
+    let (old, (incarnation, row)) = (bucket.node(), session("a", 10));
+    let events = lines(&incarnation, 1, 2_500, &"x".repeat(2_000));
+    done(old.write(&incarnation, &row, &events)).unwrap();
     let node = Node::on(&bucket).objects;
     for layout in [Layout::Mixed, Layout::Packed] {
         assert_eq!(done(node.identify(None)).unwrap().layout, layout);
-        assert_eq!(done(first_to_keep(&node, &life, None, &events)), Ok(None));
-        assert_eq!(done(node.finish_repacking()), Ok(layout == Layout::Packed));
-        done(node.repack(life.session())).unwrap();
-        assert_eq!(done(node.finish_repacking()), Ok(true));
+        assert_eq!(done(first_to_keep(&node, &incarnation, None, &events)), Ok(None));
+        let is_finished = done(node.finish_repacking()).unwrap() == Repacking::Finished;
+        assert_eq!(is_finished, layout == Layout::Packed);
+        done(node.repack(incarnation.session())).unwrap();
+        assert_eq!(done(node.finish_repacking()), Ok(Repacking::Finished));
     }
     assert_eq!(bucket.keys("").len(), 1 + 2);
     assert_eq!(restore(&bucket).0["a"], events);
@@ -661,16 +667,16 @@ fn sessions_of_v1_are_read_before_and_after_repacking() {
 fn an_interrupted_repacking_finishes() {
     for removed in [1, 257, 513] {
         let bucket = Memory::default();
-        let (life, row) = session("a", 10);
-        let events = lines(&life, 1, 600, "token");
-        done(bucket.node().write(&life, &row, &events)).unwrap();
+        let (incarnation, row) = session("a", 10);
+        let events = lines(&incarnation, 1, 600, "token");
+        done(bucket.node().write(&incarnation, &row, &events)).unwrap();
         let node = Node::on(&bucket).objects;
         let mut old = bucket.objects.borrow().clone();
-        done(node.repack(life.session())).unwrap();
-        old.remove(&keys::events(life.session(), Seq(removed)));
+        done(node.repack(incarnation.session())).unwrap();
+        old.remove(&keys::events(incarnation.session(), Seq(removed)));
         bucket.objects.borrow_mut().extend(old);
-        done(node.repack(life.session())).unwrap();
-        assert_eq!(done(node.finish_repacking()), Ok(true));
+        done(node.repack(incarnation.session())).unwrap();
+        assert_eq!(done(node.finish_repacking()), Ok(Repacking::Finished));
         assert_eq!(restore(&bucket).0["a"], events);
     }
 }
@@ -714,8 +720,12 @@ fn a_redaction_replaces_objects_under_their_readers_and_keeps_the_chain() {
     assert!(reader.may_evict("a"));
     for (from, to) in [(153, 153), (151, 152)] {
         node.bucket.now.update(|now| now + Duration::from_secs(1));
-        done(redaction_steps::redact(&node.objects, &life("a"), &[node.redact("a", from, to)]))
-            .unwrap();
+        done(redaction_steps::redact(
+            &node.objects,
+            &incarnation("a"),
+            &[node.redact("a", from, to)],
+        ))
+        .unwrap();
     }
     assert_eq!(node.bucket.with_text("secret"), [""; 0]);
     let objects = node.bucket.keys(keys::PACKED);
@@ -739,7 +749,7 @@ fn only_damage_to_an_object_with_the_events_stops_a_redaction() {
         node.flush(2 * MINUTE);
     }
     let (objects, redaction) = (node.bucket.keys(keys::PACKED), node.redact("a", 1, 200));
-    let redact = || done(redaction_steps::redact(&node.objects, &life("a"), &[redaction]));
+    let redact = || done(redaction_steps::redact(&node.objects, &incarnation("a"), &[redaction]));
     objects.iter().for_each(|key| node.bucket.flip(key, 30));
     assert!(matches!(redact(), Err(ArchiveError::BadData(why)) if why.contains(&objects[0])));
     node.bucket.flip(&objects[0], 30);
@@ -748,7 +758,7 @@ fn only_damage_to_an_object_with_the_events_stops_a_redaction() {
 
 #[test]
 fn text_in_the_packs_of_a_lost_node_is_hidden_and_then_erased() {
-    for is_marked_first in [true, false] {
+    for is_tombstone_first in [true, false] {
         let lost = Node::on(&Memory::default());
         lost.append("a", 5, "secret");
         lost.flush(5);
@@ -756,15 +766,16 @@ fn text_in_the_packs_of_a_lost_node_is_hidden_and_then_erased() {
         lost.append("a", 1, "notice");
         lost.flush(5);
         let other = Node::on(&lost.bucket);
-        let mark =
-            || done(redaction_steps::redact(&other.objects, &life("a"), &[redaction])).unwrap();
-        if is_marked_first {
-            mark();
+        let tombstone = || {
+            done(redaction_steps::redact(&other.objects, &incarnation("a"), &[redaction])).unwrap()
+        };
+        if is_tombstone_first {
+            tombstone();
             assert_whole(&lost);
         }
         other.flush(3 * HOUR);
-        if !is_marked_first {
-            mark();
+        if !is_tombstone_first {
+            tombstone();
         }
         assert_eq!(lost.bucket.with_text("secret"), [""; 0]);
         assert_whole(&lost);
@@ -781,7 +792,8 @@ fn a_repeated_adoption_erases_the_text_that_a_failed_one_has_copied() {
     adopt();
     // The redaction is complete before the first attempt writes its object and fails.
     let written = lost.bucket.objects.replace(uncovered);
-    done(redaction_steps::redact(&lost.objects, &life("a"), &[lost.redact("a", 1, 5)])).unwrap();
+    done(redaction_steps::redact(&lost.objects, &incarnation("a"), &[lost.redact("a", 1, 5)]))
+        .unwrap();
     lost.bucket.objects.borrow_mut().extend(written);
     adopt();
     assert_eq!(lost.bucket.with_text("secret"), [""; 0]);
@@ -794,10 +806,10 @@ fn a_late_writer_leaves_no_redacted_text() {
         node.append("a", 5, "secret");
         let late = node.copy();
         let redaction = node.redact("a", 1, 5);
-        done(redaction_steps::redact(&node.objects, &life("a"), &[redaction])).unwrap();
+        done(redaction_steps::redact(&node.objects, &incarnation("a"), &[redaction])).unwrap();
         if is_member {
             let what = EraseStep::Text { redactions: vec![redaction], step: TextStep::Writes };
-            done(late.worker.erase_step(&life("a"), &what)).unwrap();
+            done(late.worker.erase_step(&incarnation("a"), &what)).unwrap();
         }
         for seconds in [5, 2 * MINUTE] {
             late.flush(seconds);

@@ -24,7 +24,7 @@ fn packs_resume_after_a_loss_that_only_their_loop_has_seen() {
     let mut writes_packs = |archive, is_busy| {
         node.board().is(Identity {
             id: ArchiveId(archive),
-            conditional: true,
+            capabilities: Layout::Packed.capabilities(true),
             layout: Layout::Packed,
         });
         node.board().set_ownership(&super::ownership::claim_of_owner());

@@ -8,13 +8,13 @@ use model::ids::{Micros, Seq, SessionId};
 use crate::archiver::Threads;
 use crate::archiver::progress::{ObjectStep, Progress, Scope, Stall};
 use crate::archiver::round::Round;
-use crate::store::ArchiveError;
+use crate::store::{ArchiveError, Conflict};
 
 const PATIENCE: Duration = Duration::from_secs(40);
 const CORE: Scope = Scope::Core(0);
 const NODE: Scope = Scope::Thread { number: 0, of: Threads::ONE };
 
-fn life(id: &str) -> NumberedLife {
+fn incarnation(id: &str) -> NumberedLife {
     NumberedLife::new(SessionId::new(id).unwrap(), Micros(1), 0)
 }
 
@@ -61,7 +61,7 @@ fn events_that_the_layout_keeps_waiting_are_no_stall() {
 fn a_write_that_hangs_stalls_although_deletions_shrink_the_backlog() {
     let found = stalls(|progress, now| {
         progress.complete_round(Scope::Core(1), now);
-        progress.pass_turn(Scope::Core(1), &life("of another core"), now);
+        progress.pass_turn(Scope::Core(1), &incarnation("of another core"), now);
         Some(10_000 - now.as_secs())
     });
     assert_eq!(span(&found), Some((40, 1_200)));
@@ -72,7 +72,7 @@ fn a_write_that_hangs_stalls_although_deletions_shrink_the_backlog() {
 #[test]
 fn a_backlog_stalls_only_while_it_grows() {
     let found = stalls(|progress, now| {
-        progress.pass_turn(NODE, &life("busy"), now);
+        progress.pass_turn(NODE, &incarnation("busy"), now);
         Some(10_000 - now.as_secs().abs_diff(100))
     });
     assert_eq!(span(&found), Some((40, 118)));
@@ -82,7 +82,7 @@ fn a_backlog_stalls_only_while_it_grows() {
 /// A wave of events arrives every 16 seconds, and the archive takes 80 in that time.
 fn waves(events: u64) -> Vec<(u64, Stall)> {
     stalls(|progress, now| {
-        progress.pass_turn(CORE, &life("busy"), now);
+        progress.pass_turn(CORE, &incarnation("busy"), now);
         progress.add_archived(CORE, 10);
         Some(events * (now.as_secs() / 16 + 1) - 5 * now.as_secs())
     })
@@ -98,7 +98,7 @@ fn a_backlog_that_grows_in_waves_stalls_although_it_shrinks_between_them() {
 #[test]
 fn a_long_round_does_not_end_the_wait_of_events_that_arrived_during_it() {
     let found = stalls(|progress, now| {
-        progress.pass_turn(CORE, &life("busy"), now);
+        progress.pass_turn(CORE, &incarnation("busy"), now);
         if now.as_secs() > 0 && now.as_secs().is_multiple_of(60) {
             progress.complete_round(CORE, now - Duration::from_secs(60));
         }
@@ -115,7 +115,7 @@ fn waves_that_the_archive_takes_in_time_need_no_whole_round() {
 #[test]
 fn a_large_backlog_that_arrives_at_once_and_shrinks_is_no_stall() {
     let found = stalls(|progress, now| {
-        progress.pass_turn(CORE, &life("busy"), now);
+        progress.pass_turn(CORE, &incarnation("busy"), now);
         (now.as_secs() > 100).then(|| 1_000_000 - now.as_secs())
     });
     assert_eq!(found, []);
@@ -124,9 +124,12 @@ fn a_large_backlog_that_arrives_at_once_and_shrinks_is_no_stall() {
 #[test]
 fn large_sessions_whose_turns_end_are_no_stall() {
     let found = stalls(|progress, now| {
-        let turn = |number: u64| ObjectStep::Turn { life: life(&number.to_string()), thread: 0 };
+        let turn = |number: u64| ObjectStep::Turn {
+            incarnation: incarnation(&number.to_string()),
+            thread: 0,
+        };
         progress.set_events_left(0, true, now);
-        progress.pass_turn(NODE, &life("busy"), now);
+        progress.pass_turn(NODE, &incarnation("busy"), now);
         progress.begin_step(turn(now.as_secs() + 30), now);
         progress.end_step(&turn(now.as_secs()), now);
         Some(10_000 - now.as_secs())
@@ -179,9 +182,9 @@ fn a_stall_names_no_error_from_before_it() {
 fn one_fails(error: &ArchiveError, last_second: u64) -> Vec<(u64, Stall)> {
     stalls(|progress, now| {
         if now.as_secs() <= last_second {
-            progress.fail_turn(0, &life("stuck"), error, now);
+            progress.fail_turn(0, &incarnation("stuck"), error, now);
         }
-        progress.pass_turn(CORE, &life("busy"), now);
+        progress.pass_turn(CORE, &incarnation("busy"), now);
         progress.complete_round(CORE, now);
         Some(1)
     })
@@ -192,7 +195,7 @@ fn other_sessions_do_not_hide_one_that_fails() {
     let found = one_fails(&denied(), 1_200);
     assert_eq!(span(&found), Some((40, 1_200)));
     let (_, Stall { session, error, .. }) = &found[0];
-    assert_eq!(session.as_ref(), Some(life("stuck").session()));
+    assert_eq!(session.as_ref(), Some(incarnation("stuck").session()));
     assert_eq!(error.as_deref(), Some("access denied"));
 }
 
@@ -200,9 +203,9 @@ fn other_sessions_do_not_hide_one_that_fails() {
 fn a_session_whose_writes_hang_stays_stalled_between_its_failures() {
     let found = stalls(|progress, now| {
         if now.as_secs().is_multiple_of(150) {
-            progress.fail_turn(0, &life("stuck"), &denied(), now);
+            progress.fail_turn(0, &incarnation("stuck"), &denied(), now);
         }
-        progress.pass_turn(NODE, &life("busy"), now);
+        progress.pass_turn(NODE, &incarnation("busy"), now);
         Some(1)
     });
     assert_eq!(span(&found), Some((150, 1_200)));
@@ -218,19 +221,19 @@ fn a_session_that_waits_for_its_next_turn_is_no_stall() {
 fn a_throttled_object_has_ten_minutes_and_a_conflict_has_its_own_report() {
     let throttled = ArchiveError::Throttled("slow down".to_owned());
     assert_eq!(span(&one_fails(&throttled, 1_200)), Some((600, 1_200)));
-    assert_eq!(span(&one_fails(&ArchiveError::Conflict(Seq(1)), 1_200)), None);
+    assert_eq!(span(&one_fails(&ArchiveError::Conflict(Conflict::Event(Seq(1))), 1_200)), None);
 }
 
 #[test]
 fn a_stall_ends_when_its_session_passes_or_no_longer_waits() {
     let after = |end: &dyn Fn(&mut Progress)| {
         let mut progress = Progress::default();
-        progress.fail_turn(0, &life("stuck"), &denied(), Duration::ZERO);
-        progress.fail_turn(0, &life("stuck"), &denied(), PATIENCE);
+        progress.fail_turn(0, &incarnation("stuck"), &denied(), Duration::ZERO);
+        progress.fail_turn(0, &incarnation("stuck"), &denied(), PATIENCE);
         end(&mut progress);
         progress.stall(PATIENCE, PATIENCE).is_some()
     };
-    assert!(!after(&|it| it.pass_turn(CORE, &life("stuck"), PATIENCE)));
+    assert!(!after(&|it| it.pass_turn(CORE, &incarnation("stuck"), PATIENCE)));
     assert!(!after(&|it| it.forget_unlisted(CORE, &Round::default())));
     assert!(!after(&|it| it.forget_unlisted(NODE, &Round::default())));
     assert!(after(&|it| it.forget_unlisted(Scope::Core(1), &Round::default())));

@@ -97,7 +97,7 @@ fn a_window_of_large_events_has_few_objects() {
 #[test]
 fn a_damaged_or_stalled_neighbour_fails_only_its_own_read() {
     let Chat { mut bucket, events, text, .. } = Chat::in_v1(4, "token");
-    let key = |start| keys::events(life().session(), Seq(start));
+    let key = |start| keys::events(incarnation().session(), Seq(start));
     bucket.memory.flip(&key(257), 33);
     bucket.stalled = Some(key(513));
     let chat = Chat::new(bucket, None, events, &text);
@@ -114,9 +114,9 @@ fn a_damaged_or_stalled_neighbour_fails_only_its_own_read() {
 #[test]
 fn a_window_ends_if_the_neighbours_are_much_larger() {
     let chat = Chat::in_v1(1, "token");
-    let (life, row) = session("a", 10);
-    let large = lines(&life, 257, 1_280, &"x".repeat(11_000));
-    done(chat.bucket.memory.node().write(&life, &row, &large)).unwrap();
+    let (incarnation, row) = session("a", 10);
+    let large = lines(&incarnation, 257, 1_280, &"x".repeat(11_000));
+    done(chat.bucket.memory.node().write(&incarnation, &row, &large)).unwrap();
     let chat = Chat::new(chat.bucket, None, 1_280, "token");
     chat.round_trips(chat.read(1, 256));
     let is_cached = |seq: &u64| chat.round_trips(chat.read_some(*seq, *seq)) == 0;
@@ -134,7 +134,7 @@ fn a_slow_store_gets_no_window() {
 #[test]
 fn a_deletion_during_a_read_leaves_nothing_in_the_cache() {
     let chat = Chat::in_v1(2, "token");
-    let deletion = async { chat.worker.erase_step(&life(), &EraseStep::Writes).await };
+    let deletion = async { chat.worker.erase_step(&incarnation(), &EraseStep::Writes).await };
     chat.round_trips(join(chat.read(1, 256), deletion));
     assert_eq!(chat.round_trips(chat.read(1, 1)), 2);
 }
@@ -143,9 +143,10 @@ fn a_deletion_during_a_read_leaves_nothing_in_the_cache() {
 fn eight_more_chats_are_read_at_once_for_every_eight_cores() {
     for (cores, at_once) in [(1, 8), (8, 8), (9, 16), (16, 16), (32, 32)] {
         let chat = Chat::on_cores(cores, Distant::default(), None, 0, "");
-        let lives = Vec::from_iter((0..80).map(|number| session(&format!("s{number}"), 10).0));
+        let incarnations =
+            Vec::from_iter((0..80).map(|number| session(&format!("s{number}"), 10).0));
         let reads =
-            lives.iter().map(|it| chat.worker.read(None, (it, None), Seq(1)..=Seq(1), None));
+            incarnations.iter().map(|it| chat.worker.read(None, (it, None), Seq(1)..=Seq(1), None));
         let mut reads = pin!(join_all(reads));
 
         // The clock stands still, so no request ends.
@@ -163,21 +164,25 @@ fn a_deletion_empties_the_cache_of_any_thread() {
         chat.round_trips(chat.read(1, 256));
         assert_eq!(chat.round_trips(chat.read(1, 1)), 0);
 
-        chat.round_trips(chat.worker.erase_step(&life(), &EraseStep::Writes));
+        chat.round_trips(chat.worker.erase_step(&incarnation(), &EraseStep::Writes));
         assert_eq!(chat.round_trips(chat.read(1, 1)), 2);
     }
 }
 
-fn life() -> NumberedLife {
+fn incarnation() -> NumberedLife {
     session("a", 10).0
 }
 
 impl Chat {
     fn in_v1(objects: u64, text: &str) -> Chat {
         let bucket = Distant::default();
-        let (life, row) = session("a", 10);
-        done(bucket.memory.node().write(&life, &row, &lines(&life, 1, 256 * objects, text)))
-            .unwrap();
+        let (incarnation, row) = session("a", 10);
+        done(bucket.memory.node().write(
+            &incarnation,
+            &row,
+            &lines(&incarnation, 1, 256 * objects, text),
+        ))
+        .unwrap();
         Chat::new(bucket, None, 256 * objects, text)
     }
 
@@ -199,7 +204,7 @@ impl Chat {
         text: &str,
     ) -> Chat {
         let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
-        let board = Arc::new(StatusBoard::new("s3", String::new(), 1, directory));
+        let board = Arc::new(StatusBoard::new(String::new(), 1, directory));
         let read_cache = ReadCacheSettings {
             bytes_max: 1 << 30,
             reclaim_permille: 250,
@@ -223,7 +228,7 @@ impl Chat {
     }
 
     async fn read_some(&self, first: u64, last: u64) -> Result<Vec<Line>, String> {
-        let source = (&life(), self.stored);
+        let source = (&incarnation(), self.stored);
         let nearby = Some(Seq(1)..=Seq(self.events));
         let events = self.worker.read(None, source, Seq(first)..=Seq(last), nearby).await;
         let events = events.map_err(|error| error.to_string())?;
@@ -237,7 +242,7 @@ impl Chat {
             let next = first + found.len() as u64;
             found.extend(self.read_some(next, last).await.unwrap());
         }
-        assert!(found == lines(&life(), first, last, &self.text), "{first} to {last}");
+        assert!(found == lines(&incarnation(), first, last, &self.text), "{first} to {last}");
     }
 
     async fn read_backwards(&self) {

@@ -1,6 +1,6 @@
 //! Passes the requests of shards and APIs to the archive's threads.
 
-use archive::{ArchiveError, Archiver, RedactionMark, Writer};
+use archive::{ArchiveError, Archiver, RedactionTombstone, Writer};
 use model::ending::OldVersions;
 use model::ids::SessionId;
 use model::reconcile::KnownSession;
@@ -13,10 +13,10 @@ pub(crate) struct ArchiveAccess(pub(crate) Archiver);
 
 impl Archive for ArchiveAccess {
     fn read(&self, request: ArchiveRead) -> PendingCompletion {
-        let ArchiveRead { read, archive, life, stored, first, last, nearby } = request;
-        let session = life.session().clone();
+        let ArchiveRead { read, archive, life: incarnation, stored, first, last, nearby } = request;
+        let session = incarnation.session().clone();
         let events = self.0.call(&session, 0, async move |worker| {
-            worker.read(Some(archive), (&life, stored), first..=last, nearby).await
+            worker.read(Some(archive), (&incarnation, stored), first..=last, nearby).await
         });
         Box::pin(async move {
             let result = events.await.map_err(|error| match error {
@@ -28,11 +28,11 @@ impl Archive for ArchiveAccess {
     }
 
     fn compare(&self, request: ArchiveCompare) -> PendingCompletion {
-        let ArchiveCompare { number, archive, life, stored, events } = request;
-        let session = life.session().clone();
+        let ArchiveCompare { number, archive, life: incarnation, stored, events } = request;
+        let session = incarnation.session().clone();
         let bytes = events.iter().map(|event| size_of_val(event) + event.json.len()).sum();
         let compared = self.0.call(&session, bytes, async move |it| {
-            it.compare(archive, &life, stored, events).await
+            it.compare(archive, &incarnation, stored, events).await
         });
         Box::pin(async move {
             let outcome = match compared.await {
@@ -45,10 +45,11 @@ impl Archive for ArchiveAccess {
     }
 
     fn erase(&self, request: ArchiveErase) -> PendingCompletion {
-        let ArchiveErase { number, life, what } = request;
-        let session = life.session().clone();
-        let step =
-            self.0.call(&session, 0, async move |worker| worker.erase_step(&life, &what).await);
+        let ArchiveErase { number, life: incarnation, what } = request;
+        let session = incarnation.session().clone();
+        let step = self
+            .0
+            .call(&session, 0, async move |worker| worker.erase_step(&incarnation, &what).await);
         Box::pin(async move { Completion::ArchiveErased { number, is_done: step.await.is_ok() } })
     }
 }
@@ -60,15 +61,17 @@ impl ArchiveLookup for ArchiveAccess {
 
     fn marked_lives(&self) -> Lookup<Vec<MarkedLife>> {
         self.0.look_up(async |reader| {
-            let marks = reader.all_deletions().await?;
-            Ok(Vec::from_iter(marks.iter().map(|mark| MarkedLife::of(&mark.life))))
+            let tombstones = reader.all_deletions().await?;
+            Ok(Vec::from_iter(
+                tombstones.iter().map(|tombstone| MarkedLife::of(&tombstone.incarnation)),
+            ))
         })
     }
 
     fn marked_ranges(&self) -> Lookup<Vec<MarkedRange>> {
         self.0.look_up(async |reader| {
-            let range = |RedactionMark { life, redaction }| MarkedRange {
-                life: MarkedLife::of(&life),
+            let range = |RedactionTombstone { incarnation, redaction }| MarkedRange {
+                life: MarkedLife::of(&incarnation),
                 from: redaction.from.0,
                 to: redaction.to.0,
                 redacted_at: redaction.at.0,

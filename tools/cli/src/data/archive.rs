@@ -260,7 +260,7 @@ fn read(
         let events = match browser.events(session, from) {
             Ok(events) => events,
             Err(error) => {
-                gaps.push(error);
+                gaps.push(error.to_string());
                 return Ok(gaps);
             }
         };

@@ -49,12 +49,13 @@ impl Export {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let dir = OfflineDir::open(&self.dir)?;
         let archive = configured_archive(self.archive);
-        let redacted = Redactions::by_life(archive.as_ref().map_or_else(Vec::new, |given| {
-            given.browser.all_redactions().unwrap_or_else(|why| {
-                output::note(&format!("cannot read the archive's redaction marks: {why}"));
-                Vec::new()
-            })
-        }));
+        let redacted =
+            Redactions::by_incarnation(archive.as_ref().map_or_else(Vec::new, |given| {
+                given.browser.all_redactions().unwrap_or_else(|why| {
+                    output::note(&format!("cannot read the archive's redaction marks: {why}"));
+                    Vec::new()
+                })
+            }));
         let is_all = self.sessions.is_empty();
         let mut missing: BTreeSet<String> = self.sessions.into_iter().collect();
         let mut losses = Losses::default();

@@ -57,7 +57,7 @@ fn check_tables(archive: &ArchiveSettings) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let line = match Browser::new(archive).and_then(|browser| browser.database_fault()) {
+    let line = match Browser::new(archive).and_then(|browser| Ok(browser.database_fault()?)) {
         Ok(None) => return Ok(()),
         Ok(Some(DatabaseFault::Refused(why))) => {
             return Err(Failure::configuration(format!("a server would archive nothing: {why}")));

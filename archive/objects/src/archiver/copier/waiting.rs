@@ -97,17 +97,19 @@ impl Waiting {
         pack
     }
 
-    /// Records the bytes of JSON that a pack has of a life. If the list is full, the pack is left
-    /// to become an orphan.
+    /// Records the bytes of JSON that a pack has of an incarnation. If the list is full, the pack
+    /// is left to become an orphan.
     pub(super) fn add_part(
         &mut self,
         pack: u64,
-        life: NumberedLife,
+        incarnation: NumberedLife,
         bytes: usize,
         now: Duration,
         is_urgent: bool,
     ) {
-        if !self.add(life, News { bytes, packs: Some((pack, pack)), is_urgent, ..News::at(now) }) {
+        if !self
+            .add(incarnation, News { bytes, packs: Some((pack, pack)), is_urgent, ..News::at(now) })
+        {
             self.packs.remove(&pack);
         }
     }
@@ -118,17 +120,19 @@ impl Waiting {
     }
 
     /// Makes a session due at once. One that `is_large` stays out of packs until its turn.
-    pub(super) fn hurry(&mut self, life: NumberedLife, now: Duration, is_large: bool) {
-        self.add(life, News { is_urgent: true, is_large, ..News::at(now) });
+    pub(super) fn hurry(&mut self, incarnation: NumberedLife, now: Duration, is_large: bool) {
+        self.add(incarnation, News { is_urgent: true, is_large, ..News::at(now) });
     }
 
-    pub(super) fn is_large(&self, life: &NumberedLife) -> bool {
-        self.oldest.get(life).is_some_and(|at| self.sessions[&(*at, life.clone())].is_large)
+    pub(super) fn is_large(&self, incarnation: &NumberedLife) -> bool {
+        self.oldest
+            .get(incarnation)
+            .is_some_and(|at| self.sessions[&(*at, incarnation.clone())].is_large)
     }
 
     /// Returns false if the list is full.
-    fn add(&mut self, life: NumberedLife, mut news: News) -> bool {
-        if let Some(mut known) = self.remove(&life) {
+    fn add(&mut self, incarnation: NumberedLife, mut news: News) -> bool {
+        if let Some(mut known) = self.remove(&incarnation) {
             known.join(news);
             news = known;
         } else if ARCHIVE_WAITING_SESSIONS_MAX <= self.sessions.len() {
@@ -137,14 +141,15 @@ impl Waiting {
         if let Some(packs) = news.packs {
             *self.held.entry(packs).or_default() += 1;
         }
-        self.oldest.insert(life.clone(), news.oldest);
-        self.sessions.insert((news.oldest, life), news);
+        self.oldest.insert(incarnation.clone(), news.oldest);
+        self.sessions.insert((news.oldest, incarnation), news);
         true
     }
 
-    fn remove(&mut self, life: &NumberedLife) -> Option<News> {
-        let (life, oldest) = self.oldest.remove_entry(life)?;
-        let news = self.sessions.remove(&(oldest, life)).expect("both maps have the session");
+    fn remove(&mut self, incarnation: &NumberedLife) -> Option<News> {
+        let (incarnation, oldest) = self.oldest.remove_entry(incarnation)?;
+        let news =
+            self.sessions.remove(&(oldest, incarnation)).expect("both maps have the session");
         self.release(news.packs);
         Some(news)
     }
@@ -164,24 +169,25 @@ impl Waiting {
         let is_crowded = ARCHIVE_WAITING_SESSIONS_MAX / 2 < self.sessions.len();
         let due = if is_crowded { Due { idle: Duration::ZERO, ..due } } else { due };
         let found = self.sessions.iter().filter(|(_, it)| it.is_due(due)).take(most);
-        let taken: Vec<_> = found.map(|((_, life), news)| (life.clone(), *news)).collect();
-        for (life, _) in &taken {
-            self.remove(life);
+        let taken: Vec<_> =
+            found.map(|((_, incarnation), news)| (incarnation.clone(), *news)).collect();
+        for (incarnation, _) in &taken {
+            self.remove(incarnation);
         }
         taken
     }
 
     /// Returns a session whose object could not be written. It is dropped once its packs have
     /// become orphans: the archiver's backlog or an adoption brings it back.
-    pub(super) fn retry(&mut self, life: NumberedLife, news: News, at: Duration) {
+    pub(super) fn retry(&mut self, incarnation: NumberedLife, news: News, at: Duration) {
         let news = News { retry_at: at, is_large: false, failures: news.failures + 1, ..news };
         let Some((first, last)) = news.packs else {
             if news.failures < ATTEMPTS_WITHOUT_PACKS {
-                self.add(life, news);
+                self.add(incarnation, news);
             }
             return;
         };
-        if self.packs.range(first..=last).next().is_some() && !self.add(life, news) {
+        if self.packs.range(first..=last).next().is_some() && !self.add(incarnation, news) {
             self.packs.retain(|number, _| !(first..=last).contains(number));
         }
     }

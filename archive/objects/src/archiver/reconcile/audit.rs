@@ -11,13 +11,14 @@ use model::life::Life;
 use model::limits::{ARCHIVE_FINDINGS_MAX, ARCHIVE_INVENTORY_PAGE};
 use model::reconcile::{Cursor, Inventory, Reconcile};
 
+use super::error::{ReconcileError, ReconcileResult};
 use super::findings::{Losses, describe};
 use super::memory::Doubt;
-use super::repair::Depth;
+use super::repair::{Depth, Outcome};
 use super::{Host, Reconciler};
 use crate::archiver::Writer;
 use crate::bucket::REQUESTS_AT_ONCE;
-use crate::store::Layout;
+use crate::store::Capabilities;
 
 /// Checks of the counter between two samples.
 const CHECKS_PER_SAMPLE: u32 = 60;
@@ -29,7 +30,7 @@ struct Tally {
     /// Sessions and deletions that the archive lacked something of.
     repaired: u64,
     losses: Losses,
-    failure: Option<String>,
+    failure: Option<ReconcileError>,
 }
 
 impl<H: Host> Reconciler<'_, H> {
@@ -40,7 +41,7 @@ impl<H: Host> Reconciler<'_, H> {
         loop {
             let archive = self.host.board().wait_for(|| self.writable_archive()).await;
             if self.findings.borrow().audit.is_due() {
-                // Marks of writes from before the rollback may still be on their way.
+                // Watermarks of writes from before the rollback may still be on their way.
                 self.host.sleep(self.start.pause.max(self.retry_pause(failures))).await;
                 failures = if self.compare_archive(archive).await { 0 } else { failures + 1 };
                 continue;
@@ -77,10 +78,12 @@ impl<H: Host> Reconciler<'_, H> {
             let lost: BTreeSet<&Life> = tally.losses.sessions.iter().map(|it| &it.0.life).collect();
             let before: BTreeSet<&Life> =
                 findings.losses.sessions.iter().map(|it| &it.0.life).collect();
-            self.host.board().agrees(|life| before.contains(life) && !lost.contains(life));
+            self.host
+                .board()
+                .agrees(|incarnation| before.contains(incarnation) && !lost.contains(incarnation));
             findings.losses = tally.losses;
         }
-        findings.audit.failure = walked.err().or(tally.failure);
+        findings.audit.failure = walked.err().or(tally.failure).map(|error| error.to_string());
         if let Some(error) = &findings.audit.failure {
             tracing::warn!(error, "the comparison with the archive has failed, and is repeated");
             return false;
@@ -95,7 +98,7 @@ impl<H: Host> Reconciler<'_, H> {
         archive: ArchiveId,
         first: Cursor,
         tally: &mut Tally,
-    ) -> Result<(), String> {
+    ) -> ReconcileResult<()> {
         for shard in (0..self.host.shards()).map(ShardId) {
             let mut next = Some(first.clone());
             while let Some(cursor) = next {
@@ -116,8 +119,8 @@ impl<H: Host> Reconciler<'_, H> {
     }
 
     /// Packs that have returned may hold erased text, and the only copy of evicted events.
-    async fn adopt_packs(&self, archive: ArchiveId) -> Result<(), String> {
-        while self.host.status().layout != Some(Layout::V1) {
+    async fn adopt_packs(&self, archive: ArchiveId) -> ReconcileResult<()> {
+        while self.host.status().can(Capabilities::takes_parts) {
             // A stop halts the task here.
             self.host.sleep(Duration::ZERO).await;
             let now = self.host.wall();
@@ -134,12 +137,12 @@ impl<H: Host> Reconciler<'_, H> {
         archive: ArchiveId,
         shard: ShardId,
         cursor: Cursor,
-    ) -> Result<Inventory, String> {
+    ) -> ReconcileResult<Inventory> {
         let step = Reconcile::Inventory(archive, cursor);
         self.with_retries(async || match self.host.ask_shard(shard, step.clone()).await {
             Reply::Inventory(page) => Ok(*page),
-            Reply::Refused(refusal) => Err(refusal.message.to_string()),
-            _ => Err(format!("shard {} has stopped", shard.0)),
+            Reply::Refused(refusal) => Err(ReconcileError::Refused(*refusal)),
+            _ => Err(ReconcileError::ShardStopped(shard)),
         })
         .await
     }
@@ -154,14 +157,16 @@ impl<H: Host> Reconciler<'_, H> {
     ) -> usize {
         let mut results = Vec::new();
         for some in page.deletions.chunks(REQUESTS_AT_ONCE) {
-            let erased = some.iter().map(|(life, at)| self.erase_again(archive, life, *at, depth));
+            let erased = some
+                .iter()
+                .map(|(incarnation, at)| self.erase_again(archive, incarnation, *at, depth));
             results.extend(some.iter().map(|it| it.0.session()).zip(join_all(erased).await));
         }
         for some in page.sessions.chunks(REQUESTS_AT_ONCE) {
             let repairs = join_all(some.iter().map(|it| self.repair(archive, it, depth))).await;
             for (session, repair) in some.iter().zip(repairs) {
                 let lost = repair.as_ref().ok().and_then(|it| it.lost.clone());
-                results.push((&session.life.session, repair.map(|it| it.was_needed)));
+                results.push((&session.life.session, repair.map(|it| it.outcome)));
                 let Some(lost) = lost.filter(|_| !self.findings.borrow().is_accepted(session))
                 else {
                     continue;
@@ -177,9 +182,10 @@ impl<H: Host> Reconciler<'_, H> {
         let mut failures = 0;
         for (id, result) in results {
             match result {
-                Ok(was_needed) => tally.repaired += u64::from(was_needed),
-                Err(why) => {
-                    tally.failure = Some(format!("session {id}: {why}"));
+                Ok(Outcome::Unneeded) => {}
+                Ok(Outcome::Repaired) => tally.repaired += 1,
+                Err(error) => {
+                    tally.failure = Some(ReconcileError::OfSession(id.clone(), Box::new(error)));
                     failures += 1;
                 }
             }
@@ -216,7 +222,7 @@ impl<H: Host> Reconciler<'_, H> {
             if !repair.is_ok_and(|it| it.lost.is_none()) {
                 return sessions.extend(first);
             }
-            self.host.board().agrees(|life| *life == session.life);
+            self.host.board().agrees(|incarnation| *incarnation == session.life);
         }
         let mut findings = self.findings_mut();
         if 0 < findings.losses.more {

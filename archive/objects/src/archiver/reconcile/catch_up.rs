@@ -11,6 +11,7 @@ use model::ids::{ArchiveId, SessionId};
 use model::limits::{ARCHIVE_FINDINGS_MAX, ARCHIVE_INVENTORY_PAGE};
 use model::reconcile::Tip;
 
+use super::error::{ReconcileError, ReconcileResult};
 use super::findings::Behind;
 use super::{Host, Reconciler, STEP};
 use crate::archiver::inventory::{self, Cursor};
@@ -47,7 +48,7 @@ impl<H: Host> Reconciler<'_, H> {
             self.find_deleted(archive, &mut behind).await?;
             let damage = damage.or(self.find_newer(archive, &mut behind).await?);
             let are_repeated = redactions::repeat_all(self.host, archive).await;
-            are_repeated.then_some(damage).ok_or("some redactions could not be repeated".to_owned())
+            are_repeated.then_some(damage).ok_or(ReconcileError::RedactionsNotRepeated)
         };
         let compared = compared.await;
         let mut findings = self.findings_mut();
@@ -60,7 +61,7 @@ impl<H: Host> Reconciler<'_, H> {
             findings.behind = behind;
             findings.is_uncompared = false;
         }
-        findings.catch_up.failure = compared.unwrap_or_else(Some);
+        findings.catch_up.failure = compared.unwrap_or_else(|error| Some(error.to_string()));
         if findings.catch_up.failure.is_none() {
             findings.catch_up.settled = requested;
         }
@@ -68,34 +69,37 @@ impl<H: Host> Reconciler<'_, H> {
     }
 
     /// Any node but a known copy may be an original, which must not take the orders of a drill.
-    async fn merge_restrictions(&self) -> Result<Option<String>, String> {
+    async fn merge_restrictions(&self) -> ReconcileResult<Option<String>> {
         if !self.memory().is_copy {
             return Ok(None);
         }
-        self.with_retries(async || self.host.merge_restrictions().await).await
+        self.with_retries(async || {
+            self.host.merge_restrictions().await.map_err(ReconcileError::Restrictions)
+        })
+        .await
     }
 
     /// Only a known copy repeats deletions. Any other node may be an original whose archive a copy
     /// has used, and then has the last events of those sessions.
-    async fn find_deleted(&self, archive: ArchiveId, behind: &mut Behind) -> Result<(), String> {
+    async fn find_deleted(&self, archive: ArchiveId, behind: &mut Behind) -> ReconcileResult<()> {
         let mut after = None::<String>;
         loop {
             let page = self.inspect(archive, async |it| it.all_deletions(after.as_deref()).await);
-            let (marks, next) = page.await?;
-            for life in marks.into_iter().map(|mark| mark.life) {
-                let session = life.session().clone();
+            let (tombstones, next) = page.await?;
+            for incarnation in tombstones.into_iter().map(|tombstone| tombstone.incarnation) {
+                let session = incarnation.session().clone();
                 // A keeper goes with its last fork.
-                if is_keeper(session.as_str()) || !self.serves(archive, &life).await? {
+                if is_keeper(session.as_str()) || !self.serves(archive, &incarnation).await? {
                     continue;
                 }
                 tracing::warn!(%session, "the archive has a deletion mark of this session");
                 if self.memory().is_copy {
-                    let created_at = Some(life.life.created_at.0);
+                    let created_at = Some(incarnation.life.created_at.0);
                     self.call(Delete { session, created_at, life: 0, at: 0 }).await?;
                 } else if behind.undeleted.len() == ARCHIVE_FINDINGS_MAX {
                     behind.has_more = true;
-                } else if behind.undeleted.last() != Some(&life) {
-                    behind.undeleted.push(life);
+                } else if behind.undeleted.last() != Some(&incarnation) {
+                    behind.undeleted.push(incarnation);
                 }
             }
             let Some(next) = next else { return Ok(()) };
@@ -108,17 +112,19 @@ impl<H: Host> Reconciler<'_, H> {
         &self,
         archive: ArchiveId,
         behind: &mut Behind,
-    ) -> Result<Option<String>, String> {
-        let (mut after, mut damage) = (Cursor::V1(None), None);
+    ) -> ReconcileResult<Option<String>> {
+        let (mut after, mut damage) = (Cursor::Ids(None), None);
         let mut newest: BTreeMap<SessionId, Tip> = BTreeMap::new();
         loop {
             let list = async |store: &H::Store| inventory::page(store, &after).await;
             let page = self.with_retries(async || self.host.worker().look_up(&list).await).await?;
             damage = damage.or(page.damaged.into_iter().next());
-            for some in page.lives.chunks(REQUESTS_AT_ONCE) {
-                let are_newer = some.iter().map(async |(life, tip)| {
+            for some in page.incarnations.chunks(REQUESTS_AT_ONCE) {
+                let are_newer = some.iter().map(async |(incarnation, tip)| {
                     let lacks = self.lacks(archive, tip).await?;
-                    Ok::<_, String>(lacks && self.marks(archive, life).await?.is_empty())
+                    ReconcileResult::Ok(
+                        lacks && self.tombstones(archive, incarnation).await?.is_empty(),
+                    )
                 });
                 for (is_newer, (_, tip)) in join_all(are_newer).await.into_iter().zip(some) {
                     let order = |tip: &Tip| (tip.created_at, tip.last_seq, tip.updated_at);
@@ -144,7 +150,7 @@ impl<H: Host> Reconciler<'_, H> {
     }
 
     /// Whether the cluster lacks a state of a session that it has not ended.
-    async fn lacks(&self, archive: ArchiveId, tip: &Tip) -> Result<bool, String> {
+    async fn lacks(&self, archive: ArchiveId, tip: &Tip) -> ReconcileResult<bool> {
         if is_keeper(tip.session.as_str()) {
             return Ok(false);
         }
@@ -168,7 +174,7 @@ impl<H: Host> Reconciler<'_, H> {
         let mut kept = 0;
         while kept < ARCHIVE_INVENTORY_PAGE {
             let Some(tip) = self.findings.borrow().behind.tips.get(kept).cloned() else { break };
-            if self.has_expired(&tip) || self.lacks(archive, &tip).await == Ok(false) {
+            if self.has_expired(&tip) || matches!(self.lacks(archive, &tip).await, Ok(false)) {
                 let tips = &mut self.findings_mut().behind.tips;
                 // A waiver may have emptied the list meanwhile.
                 if kept < tips.len() {
@@ -179,8 +185,10 @@ impl<H: Host> Reconciler<'_, H> {
             }
         }
         loop {
-            let Some(life) = self.findings.borrow().behind.undeleted.last().cloned() else { break };
-            if self.serves(archive, &life).await != Ok(false) {
+            let Some(incarnation) = self.findings.borrow().behind.undeleted.last().cloned() else {
+                break;
+            };
+            if !matches!(self.serves(archive, &incarnation).await, Ok(false)) {
                 return;
             }
             let mut findings = self.findings_mut();

@@ -2,12 +2,13 @@
 
 use model::ids::ArchiveId;
 
+use super::error::ReconcileResult;
 use super::memory::{Doubt, Memory};
 use super::{Host, Reconciler};
 use crate::archiver::status::ArchiveOperation;
 use crate::error::ArchiveError;
-use crate::store::Store;
 use crate::store::evidence::Counted;
+use crate::store::{Store, WriteOutcome};
 
 impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn count(&self) {
@@ -72,7 +73,7 @@ impl<H: Host> Reconciler<'_, H> {
     /// Whether this is the first check of a copy from a clean stop, after which no server has used
     /// the archive. One of this cluster would have raised the counter, and any other would have
     /// removed the seat.
-    async fn is_moved(&self, archive: ArchiveId, found: Counted) -> Result<bool, String> {
+    async fn is_moved(&self, archive: ArchiveId, found: Counted) -> ReconcileResult<bool> {
         let (stopped, board) = (self.start.memory, self.host.board());
         let is_candidate = stopped.is_copy
             && stopped.stopped_on != 0
@@ -104,7 +105,7 @@ impl<H: Host> Reconciler<'_, H> {
         let raise = self.with_retries(async || {
             self.host.worker().raise_counter(archive, &self.start.name, confirmed, attempted).await
         });
-        let is_raised = raise.await == Ok(true);
+        let is_raised = matches!(raise.await, Ok(WriteOutcome::Written));
         if is_raised {
             self.findings_mut().memory.confirmed = attempted;
             self.save().await;

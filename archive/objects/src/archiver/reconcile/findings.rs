@@ -51,7 +51,7 @@ pub(super) struct Pass {
 pub(super) struct Behind {
     /// Sorted by id.
     pub(super) tips: Vec<Tip>,
-    /// Sessions that the node serves although they have a deletion mark.
+    /// Sessions that the node serves although they have a deletion tombstone.
     pub(super) undeleted: Vec<NumberedLife>,
     pub(super) has_more: bool,
 }

@@ -14,6 +14,7 @@ use model::limits::ARCHIVE_INVENTORY_PAGE;
 use model::reconcile::{Cursor, Reliance};
 use model::redaction::Ranges;
 
+use super::error::ReconcileResult;
 use super::memory::Doubt;
 use super::{Host, Reconciler, STEP};
 
@@ -56,7 +57,7 @@ impl<H: Host> Reconciler<'_, H> {
     }
 
     /// About a page of the replicas that have evicted events to an archive.
-    async fn some_evicted(&self, archive: ArchiveId) -> Result<Vec<Reliance>, String> {
+    async fn some_evicted(&self, archive: ArchiveId) -> ReconcileResult<Vec<Reliance>> {
         let mut found = Vec::new();
         for shard in (0..self.host.shards()).map(ShardId) {
             let mut next = Some(Cursor::Sessions(None));
@@ -75,10 +76,11 @@ impl<H: Host> Reconciler<'_, H> {
         archive: ArchiveId,
         replica: Reliance,
     ) -> (ArchiveId, NumberedLife, Ranges) {
-        let Reliance { life, evicted, .. } = replica;
-        let session = self.session(archive, &life.session).await.ok().flatten();
+        let Reliance { life: incarnation, evicted, .. } = replica;
+        let session = self.session(archive, &incarnation.session).await.ok().flatten();
         let generation = session.map_or(0, |it| it.generation);
-        let life = NumberedLife::new(life.session, life.created_at, 0).with_generation(generation);
-        (archive, life, evicted)
+        let incarnation = NumberedLife::new(incarnation.session, incarnation.created_at, 0)
+            .with_generation(generation);
+        (archive, incarnation, evicted)
     }
 }

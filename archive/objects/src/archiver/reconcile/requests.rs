@@ -1,4 +1,4 @@
-//! What reconciliation asks of the worker and of the groups. An error is a text for the operator.
+//! What reconciliation asks of the worker and of the groups.
 
 use model::api::{Reply, UnarchivedRow};
 use model::call::{self, IntoCall};
@@ -6,9 +6,10 @@ use model::ending::NumberedLife;
 use model::ids::{ArchiveId, SessionId};
 use model::request::Request;
 
+use super::error::{ReconcileError, ReconcileResult};
 use super::{Host, Reconciler};
 use crate::error::{ArchiveError, ArchiveResult};
-use crate::formats::DeletionMark;
+use crate::formats::DeletionTombstone;
 use crate::store::Store;
 
 /// Attempts of one request. An election or a full queue must not cost a whole pass.
@@ -19,7 +20,7 @@ impl<H: Host> Reconciler<'_, H> {
         &self,
         archive: ArchiveId,
         read: impl AsyncFn(&H::Store) -> ArchiveResult<T>,
-    ) -> Result<T, String> {
+    ) -> ReconcileResult<T> {
         self.with_retries(async || self.host.worker().inspect(archive, &read).await).await
     }
 
@@ -27,7 +28,7 @@ impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn change<T>(
         &self,
         write: impl AsyncFn() -> ArchiveResult<T>,
-    ) -> Result<Option<T>, String> {
+    ) -> ReconcileResult<Option<T>> {
         self.with_retries(async || match write().await {
             Err(ArchiveError::Conflict(_)) => Ok(None),
             written => written.map(Some),
@@ -36,11 +37,11 @@ impl<H: Host> Reconciler<'_, H> {
     }
 
     /// Sends a request to its session's group; `None` if the group has no such session.
-    pub(super) async fn call<C: IntoCall>(&self, call: C) -> Result<Option<C::Reply>, String> {
+    pub(super) async fn call<C: IntoCall>(&self, call: C) -> ReconcileResult<Option<C::Reply>> {
         let request: Request = call.into();
         self.with_retries(async || match self.host.call(request.clone()).await {
-            Reply::NotLeader { .. } => Err("a group has no leader".to_owned()),
-            reply => call::found(reply.into_result()).map_err(|it| it.message.to_string()),
+            Reply::NotLeader { .. } => Err(ReconcileError::NoLeader),
+            reply => call::found(reply.into_result()).map_err(ReconcileError::Refused),
         })
         .await
     }
@@ -50,39 +51,42 @@ impl<H: Host> Reconciler<'_, H> {
         &self,
         archive: ArchiveId,
         id: &SessionId,
-    ) -> Result<Option<UnarchivedRow>, String> {
+    ) -> ReconcileResult<Option<UnarchivedRow>> {
         self.call(call::record(archive, id.clone())).await
     }
 
-    /// Whether the cluster serves a life in this generation.
+    /// Whether the cluster serves an incarnation in this generation.
     pub(super) async fn serves(
         &self,
         archive: ArchiveId,
-        life: &NumberedLife,
-    ) -> Result<bool, String> {
-        let found = self.session(archive, life.session()).await?;
-        Ok(found.is_some_and(|it| it.row.life() == life.life && it.generation == life.generation))
+        incarnation: &NumberedLife,
+    ) -> ReconcileResult<bool> {
+        let found = self.session(archive, incarnation.session()).await?;
+        Ok(found.is_some_and(|it| {
+            it.row.life() == incarnation.life && it.generation == incarnation.generation
+        }))
     }
 
-    /// The deletion marks of a life.
-    pub(super) async fn marks(
+    /// The deletion tombstones of an incarnation.
+    pub(super) async fn tombstones(
         &self,
         archive: ArchiveId,
-        life: &NumberedLife,
-    ) -> Result<Vec<DeletionMark>, String> {
-        let marks = self.inspect(archive, async |store| store.deletions(life.session()).await);
-        Ok(marks.await?.into_iter().filter(|mark| mark.is_of(life)).collect())
+        incarnation: &NumberedLife,
+    ) -> ReconcileResult<Vec<DeletionTombstone>> {
+        let tombstones =
+            self.inspect(archive, async |store| store.deletions(incarnation.session()).await);
+        Ok(tombstones.await?.into_iter().filter(|tombstone| tombstone.is_of(incarnation)).collect())
     }
 
-    pub(super) async fn with_retries<T, E: ToString>(
+    pub(super) async fn with_retries<T, E: Into<ReconcileError>>(
         &self,
         work: impl AsyncFn() -> Result<T, E>,
-    ) -> Result<T, String> {
+    ) -> ReconcileResult<T> {
         let mut failures = 0;
         loop {
             match Box::pin(work()).await {
                 Err(_) if failures + 1 < TRIES => self.host.sleep(self.retry_pause(failures)).await,
-                result => return result.map_err(|error| error.to_string()),
+                result => return result.map_err(Into::into),
             }
             failures += 1;
         }

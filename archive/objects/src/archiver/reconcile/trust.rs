@@ -2,7 +2,7 @@
 //! mistyped prefix looks like a new archive, and events that are evicted there are lost with it.
 //!
 //! A node evicts only to the archive that it *trusts*. It copies to another one only if the cluster
-//! has changed as a whole, because the marks of its copies reach all replicas.
+//! has changed as a whole, because the watermarks of its copies reach all replicas.
 
 use model::ids::ArchiveId;
 

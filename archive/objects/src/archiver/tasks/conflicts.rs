@@ -34,16 +34,17 @@ pub(super) async fn dismiss_ended(node: &impl Node) {
     }
 }
 
-/// Whether a life has surely ended. Each API finds only its own sessions, so all three are asked.
-async fn has_ended(node: &impl Node, life: &Life) -> bool {
-    let record = |kind| Query::Context(ContextQuery::Record(kind, life.session.clone()));
+/// Whether an incarnation has surely ended. Each API finds only its own sessions, so all three are
+/// asked.
+async fn has_ended(node: &impl Node, incarnation: &Life) -> bool {
+    let record = |kind| Query::Context(ContextQuery::Record(kind, incarnation.session.clone()));
     let queries = [
-        (Query::Session(life.session.clone()), Code::SessionNotFound),
+        (Query::Session(incarnation.session.clone()), Code::SessionNotFound),
         (record(Kind::Context), Code::ContextNotFound),
         (record(Kind::Conversation), Code::ConversationNotFound),
     ];
     for (query, not_found) in queries {
-        let Reply::Refused(refusal) = node.call(life.ask(query)).await else { return false };
+        let Reply::Refused(refusal) = node.call(incarnation.ask(query)).await else { return false };
         if refusal.code != not_found {
             return refusal.code == Code::ResumeInvalidated;
         }

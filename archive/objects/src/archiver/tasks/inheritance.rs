@@ -65,7 +65,7 @@ pub(super) async fn run(node: &impl Node, interval: Duration) {
 
         let has_ended = || due() != Some((archive, reason));
         let created_before = directory.original_created_at.filter(|_| is_first_use);
-        let cursor = Some(Cursor::V1(None));
+        let cursor = Some(Cursor::Ids(None));
         let mut search = Search { archive, created_before, cursor, page: None };
         while !has_ended() && (search.cursor.is_some() || !is_first_use) {
             if search.advance(node).await.is_none() {
@@ -98,41 +98,44 @@ impl Search {
             self.page = Some((page.await.ok()?, node.now()));
         }
         let (page, mut named) = (&mut self.page.as_mut()?.0, Vec::<SessionId>::new());
-        while let Some((life, Tip { expires_at, .. })) =
-            page.lives.get(named.len()).filter(|_| named.len() < NAMED_MAX)
+        while let Some((incarnation, Tip { expires_at, .. })) =
+            page.incarnations.get(named.len()).filter(|_| named.len() < NAMED_MAX)
         {
-            let is_concerned = self.created_before.is_none_or(|at| life.life.created_at < at);
-            if is_concerned && is_missing(node, self.archive, life, *expires_at).await? {
-                named.push(life.session().clone());
+            let is_concerned =
+                self.created_before.is_none_or(|at| incarnation.life.created_at < at);
+            if is_concerned && is_missing(node, self.archive, incarnation, *expires_at).await? {
+                named.push(incarnation.session().clone());
             } else {
-                page.lives.swap_remove(named.len());
+                page.incarnations.swap_remove(named.len());
             }
         }
         node.board().set_unrestored(named);
-        self.cursor = self.page.take_if(|(page, _)| page.lives.is_empty())?.0.next;
+        self.cursor = self.page.take_if(|(page, _)| page.incarnations.is_empty())?.0.next;
         Some(())
     }
 }
 
-/// Whether a restore would bring a life that the cluster lacks; `None` if that is unknown.
+/// Whether a restore would bring an incarnation that the cluster lacks; `None` if that is unknown.
 async fn is_missing(
     node: &impl Node,
     archive: ArchiveId,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     expires_at: Option<Micros>,
 ) -> Option<bool> {
-    if is_private(life.session().as_str()) || expires_at.is_some_and(|at| at <= node.wall()) {
+    if is_private(incarnation.session().as_str()) || expires_at.is_some_and(|at| at <= node.wall())
+    {
         return Some(false);
     }
-    let found = node.request(call::record(archive, life.session().clone())).await;
-    if call::found(found).ok()?.is_some_and(|it| it.row.life() == life.life) {
+    let found = node.request(call::record(archive, incarnation.session().clone())).await;
+    if call::found(found).ok()?.is_some_and(|it| it.row.life() == incarnation.life) {
         return Some(false);
     }
     // The archive may lack the expiry of a session that only awaits its deletion.
-    let deletion = node.request(call::deletion(life.session().clone(), Some(life.life.created_at)));
+    let deletion = node
+        .request(call::deletion(incarnation.session().clone(), Some(incarnation.life.created_at)));
     if call::found(deletion.await).ok()?.is_some_and(|receipt| receipt.erased_at.is_none()) {
         return Some(false);
     }
-    let is_deleted = node.worker().look_up(async |store| store.is_deleted(life).await);
+    let is_deleted = node.worker().look_up(async |store| store.is_deleted(incarnation).await);
     Some(!is_deleted.await.ok()?)
 }

@@ -9,7 +9,7 @@ use model::ids::ArchiveId;
 
 use crate::archiver::copier::{Copier, Pace};
 use crate::archiver::node::Node;
-use crate::store::Layout;
+use crate::store::Capabilities;
 
 /// The longest time between two checks for sessions that are due.
 const OBJECTS_PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -41,8 +41,7 @@ pub(crate) async fn run(node: &impl Node, pace: Pace) {
 
 fn packed_archive(node: &impl Node) -> Option<ArchiveId> {
     let status = node.status();
-    let is_packed = status.layout.is_some_and(|layout| layout != Layout::V1);
-    status.id.filter(|_| is_packed && status.may_write())
+    status.id.filter(|_| status.can(Capabilities::takes_parts) && status.may_write())
 }
 
 impl<N: Node> Packing<'_, N> {

@@ -1,5 +1,5 @@
-//! Repeats the redactions that the archive has marks of and the cluster lacks. A data directory
-//! from an older backup has brought their text back.
+//! Repeats the redactions that the archive has tombstones of and the cluster lacks. A data
+//! directory from an older backup has brought their text back.
 
 use std::time::Duration;
 
@@ -37,11 +37,11 @@ pub(crate) async fn repeat_all(node: &impl Node, archive: ArchiveId) -> bool {
     let mut is_done = true;
     loop {
         let page = node.worker().look_up(async |it| it.all_redactions(after.as_deref()).await);
-        let Ok((marks, next)) = page.await else { return false };
-        for (life, redactions) in Redactions::by_life(marks) {
+        let Ok((tombstones, next)) = page.await else { return false };
+        for (incarnation, redactions) in Redactions::by_incarnation(tombstones) {
             // The redactions of its forks decide what a keeper holds.
-            if !is_keeper(life.session.as_str()) {
-                is_done &= repeat(node, archive, &life, &redactions).await.is_some();
+            if !is_keeper(incarnation.session.as_str()) {
+                is_done &= repeat(node, archive, &incarnation, &redactions).await.is_some();
             }
         }
         after = next;
@@ -55,23 +55,24 @@ pub(crate) async fn repeat_all(node: &impl Node, archive: ArchiveId) -> bool {
 async fn repeat(
     node: &impl Node,
     archive: ArchiveId,
-    life: &Life,
+    incarnation: &Life,
     redactions: &Redactions,
 ) -> Option<()> {
     let found =
-        call::found(node.request(call::record(archive, life.session.clone())).await).ok()?;
-    let Some(session) = found.filter(|it| it.row.life() == *life) else { return Some(()) };
+        call::found(node.request(call::record(archive, incarnation.session.clone())).await).ok()?;
+    let Some(session) = found.filter(|it| it.row.life() == *incarnation) else { return Some(()) };
     for Redaction { from, to, at } in redactions.0.iter().copied() {
-        let marked = Ranges::of(from, to.min(session.row.last_seq));
-        for (from, to) in marked.without(&session.redacted).iter() {
+        let redacted = Ranges::of(from, to.min(session.row.last_seq));
+        for (from, to) in redacted.without(&session.redacted).iter() {
             let to = last_until(node, &session, (from, to), at).await?;
             if to < from {
                 continue;
             }
             // An event that tells readers would begin another history than the archive's.
-            let redact = Redact { session: life.session.clone(), from, to, notice: None, at: at.0 };
-            node.request(life.call(redact)).await.ok()?;
-            let (session, from, to) = (life.session.as_str(), from.0, to.0);
+            let redact =
+                Redact { session: incarnation.session.clone(), from, to, notice: None, at: at.0 };
+            node.request(incarnation.call(redact)).await.ok()?;
+            let (session, from, to) = (incarnation.session.as_str(), from.0, to.0);
             tracing::warn!(
                 session,
                 from,
@@ -95,12 +96,12 @@ async fn last_until(
     if session.row.last_event_at.is_some_and(|last| last <= at) {
         return Some(to);
     }
-    let (life, mut cursor) = (session.row.life(), Seq(from.0 - 1));
+    let (incarnation, mut cursor) = (session.row.life(), Seq(from.0 - 1));
     while cursor < to {
         let limit =
             u32::try_from(to.0 - cursor.0).map_or(PAGE_LIMIT_MAX, |it| it.min(PAGE_LIMIT_MAX));
-        let page = EventsPage { session: life.session.clone(), cursor, limit };
-        let events = node.read_events(&life, session.kind, page).await;
+        let page = EventsPage { session: incarnation.session.clone(), cursor, limit };
+        let events = node.read_events(&incarnation, session.kind, page).await;
         for event in events.filter(|events| !events.is_empty())? {
             if Members::read(&event.json).and_then(|it| it.at()).is_ok_and(|time| at < time) {
                 return Some(cursor);

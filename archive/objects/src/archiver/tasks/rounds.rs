@@ -21,15 +21,15 @@ use crate::archiver::copying::{Lingering, copy, in_turns};
 use crate::archiver::counting::show_backlog;
 use crate::archiver::progress::Scope;
 use crate::archiver::round::Round;
-use crate::store::Layout;
+use crate::store::Capabilities;
 
 /// The longest time between the writes of two sessions. Writing all of them at once would delay
 /// appends.
 const SESSION_PACE: Duration = Duration::from_millis(50);
 /// The longest time over which a round spreads its writes.
 const ROUND_PACE: Duration = Duration::from_secs(10);
-/// The time between replicated marks of archived events.
-const MARKS_PAUSE: Duration = Duration::from_secs(1);
+/// The time between replicated watermarks of archived events.
+const WATERMARKS_PAUSE: Duration = Duration::from_secs(1);
 
 /// The state that a core keeps between rounds.
 struct Rounds<'a, N> {
@@ -116,18 +116,18 @@ impl<N: Node> Rounds<'_, N> {
         rows: VecDeque<UnarchivedRow>,
         time: Duration,
     ) -> Copied {
-        let (node, writers) = (self.node, self.node.status().writes_at_once().min(rows.len()));
+        let (node, writers) = (self.node, self.node.worker().writes_at_once().min(rows.len()));
         let sessions = u32::try_from(rows.len()).expect("a page is bounded");
         let pace = SESSION_PACE.min(time / sessions.max(1));
         let dues = std::iter::successors(Some(node.now()), |due| Some(*due + pace));
-        let (queue, marks, ended) =
+        let (queue, watermarks, ended) =
             (RefCell::new(dues.zip(rows)), RefCell::default(), Notify::new());
         let writer = async || {
             let mut copied = Copied::All;
             while copied != Copied::Interrupted {
                 let Some((due, row)) = queue.borrow_mut().next() else { break };
                 node.sleep(due.saturating_sub(node.now())).await;
-                copied = copied.max(self.copy_session(archive, row, &marks).await);
+                copied = copied.max(self.copy_session(archive, row, &watermarks).await);
             }
             copied
         };
@@ -136,17 +136,19 @@ impl<N: Node> Rounds<'_, N> {
             ended.notify_one();
             copied.into_iter().max().unwrap_or(Copied::All)
         };
-        let mark = async {
-            let (mut are_marked, mut is_over, mut ended) = (true, false, pin!(ended.notified()));
+        let watermark = async {
+            let (mut are_replicated, mut is_over, mut ended) =
+                (true, false, pin!(ended.notified()));
             while !is_over {
-                is_over = node.timeout(MARKS_PAUSE, &mut ended).await.is_some();
-                let marks = marks.take();
-                are_marked &= marks.is_empty() || node.mark_archived(archive, marks).await;
+                is_over = node.timeout(WATERMARKS_PAUSE, &mut ended).await.is_some();
+                let watermarks = watermarks.take();
+                are_replicated &=
+                    watermarks.is_empty() || node.mark_archived(archive, watermarks).await;
             }
-            are_marked
+            are_replicated
         };
-        match join(write, mark).await {
-            // Without the marks, an immediate round would copy the same events.
+        match join(write, watermark).await {
+            // Without the watermarks, an immediate round would copy the same events.
             (Copied::Cut, false) => Copied::All,
             (copied, _) => copied,
         }
@@ -156,18 +158,18 @@ impl<N: Node> Rounds<'_, N> {
         &self,
         archive: ArchiveId,
         row: UnarchivedRow,
-        marks: &RefCell<Vec<LifeMark>>,
+        watermarks: &RefCell<Vec<LifeMark>>,
     ) -> Copied {
         // The next round waits for this session.
         let deadline = self.node.now() + self.schedule.pace.interval / 2;
-        let (session, life) = (row.row.id.clone(), row.life);
+        let (session, incarnation) = (row.row.id.clone(), row.life);
         let (from, last) = (row.archived_seq, row.row.last_seq);
         let Some(seq) = copy(self.node, archive, row, deadline).await else {
             // Without the archive, reading further sessions from the disk would be useless.
             let is_usable = !self.node.status().refuses_writes && self.archive() == Some(archive);
             return if is_usable { Copied::All } else { Copied::Interrupted };
         };
-        marks.borrow_mut().push(LifeMark { session, life, seq: seq.0 });
+        watermarks.borrow_mut().push(LifeMark { session, life: incarnation, seq: seq.0 });
         let is_late = deadline <= self.node.now() && from < seq && seq < last;
         if is_late || from.0 + ARCHIVE_EVENTS_PER_SCAN <= seq.0 { Copied::Cut } else { Copied::All }
     }
@@ -175,7 +177,8 @@ impl<N: Node> Rounds<'_, N> {
     /// The archive that takes this core's rounds now, if there is one.
     fn archive(&self) -> Option<ArchiveId> {
         let status = self.node.status();
-        let is_v1 = !self.node.worker().settings.wants_packed && status.layout == Some(Layout::V1);
-        status.id.filter(|_| is_v1 && status.may_write())
+        let is_for_copier =
+            self.node.worker().settings.wants_packed || status.can(Capabilities::takes_parts);
+        status.id.filter(|_| !is_for_copier && status.may_write())
     }
 }

@@ -16,7 +16,7 @@ pub(super) async fn run(node: &impl Node, erase_within: Duration) {
     node.sleep(period.min(FIRST_PAUSE)).await;
     loop {
         node.board().wait_until(|| node.status().may_write()).await;
-        // A clock that is ahead would remove deletion marks early.
+        // A clock that is ahead would remove deletion tombstones early.
         if !node.trusts_clock() {
             node.sleep(period.min(FIRST_PAUSE)).await;
             continue;

@@ -15,7 +15,7 @@ use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::OwnerNote;
 use crate::ownership::{self, Claim, Claimant, Ownership};
 use crate::store::evidence::Remains;
-use crate::store::{Identity, Layout};
+use crate::store::{Capabilities, Identity};
 
 /// The time between two checks while a claim is open.
 const CLAIM_PAUSE: Duration = Duration::from_millis(250);
@@ -55,24 +55,27 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 
     fn advise(&self) {
         let Some(identity) = self.known.lock().identity else { return };
-        let stays_v1 = identity.layout == Layout::V1 && !self.settings.wants_packed;
-        let lacks_tails = (stays_v1 && !identity.conditional).then(|| NO_CONDITIONS.to_owned());
-        self.board.set_defect(lacks_tails.or_else(|| self.store.defect()));
+        let leaves_events =
+            identity.capabilities.takes_only_complete_objects() && !self.settings.wants_packed;
+        let defect =
+            if leaves_events { Some(NO_CONDITIONS.to_owned()) } else { self.store.defect() };
+        self.board.set_defect(defect);
         self.board.advise(self.store.advice());
     }
 
     async fn switch_layout(&self) -> ArchiveResult<()> {
-        if !self.settings.wants_packed || self.layout() != Some(Layout::V1) {
+        let is_due = self.settings.wants_packed && self.can(|it| !it.takes_parts());
+        if !is_due || self.store.parts().is_none() {
             return Ok(());
         }
-        let Some(objects) = self.store.objects() else { return Ok(()) };
-        let switch = async |_| objects.switch_to_packed().await;
+        let switch = async |_| self.store.switch_to_parts().await;
         self.attempts(ArchiveOperation::Write, switch).await?;
         self.identity_since(self.clock.now()).await.map(drop)
     }
 
-    pub(super) fn layout(&self) -> Option<Layout> {
-        self.known.lock().identity.map(|identity| identity.layout)
+    /// Like [`Status::can`](crate::archiver::Status::can), without a copy of the status.
+    pub(super) fn can(&self, has_capability: impl FnOnce(Capabilities) -> bool) -> bool {
+        self.known.lock().identity.is_some_and(|identity| has_capability(identity.capabilities))
     }
 
     /// Fails unless this cluster may change the archive. A node that has hung checks again first.
@@ -213,8 +216,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         &self,
         evicted: &[(ArchiveId, NumberedLife, Ranges)],
     ) -> ArchiveResult<Option<ArchiveId>> {
-        for (archive, life, events) in evicted {
-            match self.store.holding(life).await {
+        for (archive, incarnation, events) in evicted {
+            match self.store.holding(incarnation).await {
                 Ok(holding) if events.without(&holding.events).is_empty() => {
                     tracing::warn!(%archive, "the archive's identity is missing, and is written again");
                     return Ok(Some(*archive));

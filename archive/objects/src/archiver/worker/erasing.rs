@@ -17,13 +17,19 @@ use crate::formats::Redactions;
 impl<S: Backend, C: Clock> Worker<S, C> {
     /// Refuses all later writes of a deleted session, after those that have begun, and then takes a
     /// step of its deletion.
-    pub(super) async fn delete(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
+    pub(super) async fn delete(
+        &self,
+        incarnation: &NumberedLife,
+        what: &EraseStep,
+    ) -> ArchiveResult<()> {
         let asked = self.clock.now();
-        let _turn = self.turn(life.session()).read().await;
-        if self.deleted.lock().add(life.clone(), self.clock.now()) || *what == EraseStep::Writes {
+        let _turn = self.turn(incarnation.session()).read().await;
+        if self.deleted.lock().add(incarnation.clone(), self.clock.now())
+            || *what == EraseStep::Writes
+        {
             drop(self.packing.write().await);
-            self.cache(life).forget(life);
-            self.board.dismiss(life);
+            self.cache(incarnation).forget(incarnation);
+            self.board.dismiss(incarnation);
         }
         let Some(archive) = what.archive() else { return Ok(()) };
         self.check_archive(Some(archive)).await?;
@@ -34,15 +40,17 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                 return Err(ArchiveError::PacksRemain("the session"));
             }
         }
-        self.change(async |_| deletion_steps::erase_step(&*self.store, life, what.clone()).await)
-            .await
+        self.change(async |_| {
+            deletion_steps::erase_step(&*self.store, incarnation, what.clone()).await
+        })
+        .await
     }
 
     async fn are_packs_gone(&self, moment: Duration) -> ArchiveResult<bool> {
         let are_gone = async |_| {
-            let Some(objects) = self.store.objects() else { return Ok(true) };
+            let Some(parts) = self.store.parts() else { return Ok(true) };
             let mut packs = self.packs.lock().await;
-            packs.are_gone(objects.bucket(), moment, self.settings.check_pause).await
+            packs.are_gone(parts.bucket(), moment, self.settings.check_pause).await
         };
         self.attempts(ArchiveOperation::Read, are_gone).await
     }
@@ -51,16 +59,16 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     /// then takes a step in the archive.
     pub(super) async fn redact(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         redactions: &[Redaction],
         step: TextStep,
     ) -> ArchiveResult<()> {
         let asked = self.clock.now();
-        let _turn = self.turn(life.session()).write().await;
-        redactions.iter().for_each(|it| self.redacted.lock().add(life, *it, asked));
+        let _turn = self.turn(incarnation.session()).write().await;
+        redactions.iter().for_each(|it| self.redacted.lock().add(incarnation, *it, asked));
         let Some(archive) = step.archive() else {
             drop(self.packing.write().await);
-            self.cache(life).forget(life);
+            self.cache(incarnation).forget(incarnation);
             return Ok(());
         };
         self.check_archive(Some(archive)).await?;
@@ -72,18 +80,18 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             return Err(ArchiveError::PacksRemain("the text"));
         }
         let done = self
-            .change(async |_| redaction_steps::redact(&*self.store, life, redactions).await)
+            .change(async |_| redaction_steps::redact(&*self.store, incarnation, redactions).await)
             .await;
         // A step compares no events, so it says nothing about a conflict.
         match &done {
-            Ok(()) => self.board.accepts(life),
-            Err(error) => self.report_conflict(life, Some(error)),
+            Ok(()) => self.board.accepts(incarnation),
+            Err(error) => self.report_conflict(incarnation, Some(error)),
         }
         done
     }
 
-    /// The redactions of a life that this node has erased lately.
-    pub(super) fn redactions(&self, life: &NumberedLife) -> Redactions {
-        self.redacted.lock().of(life)
+    /// The redactions of an incarnation that this node has erased lately.
+    pub(super) fn redactions(&self, incarnation: &NumberedLife) -> Redactions {
+        self.redacted.lock().of(incarnation)
     }
 }

@@ -25,7 +25,6 @@ use crate::archiver::status::ArchiveOperation;
 use crate::archiver::threads::place_of;
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::{Line, chunk, keys};
-use crate::store::Layout;
 
 const WINDOW_EVENTS: u64 = ARCHIVE_WINDOW_OBJECTS as u64 * ARCHIVE_OBJECT_EVENTS;
 /// A slow neighbour must not fail the read.
@@ -33,7 +32,7 @@ const WINDOW_TIMEOUT: Duration = Duration::from_secs(1);
 /// A window takes at most this fraction of the cache, as a divisor.
 const WINDOW_SHARE: u64 = 4;
 
-/// A life, and the end of its objects in the layout `packed`.
+/// An incarnation, and the end of its objects in the layout `packed`.
 type Source<'a> = (&'a NumberedLife, Option<Point>);
 
 /// The events on both sides of an object. One side may be empty.
@@ -83,7 +82,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let mut lines = cached();
         if lines.is_empty() {
             // Concurrent readers of a chat cause one window. A packed object can exceed a window.
-            let part = (!self.is_packed(source)).then_some(first.0 / WINDOW_EVENTS);
+            let part = (!self.reads_parts(source)).then_some(first.0 / WINDOW_EVENTS);
             let _one = self.reading[place_of(&(source.0, part), self.reading.len())].lock().await;
             lines = cached();
             count_lookup(!lines.is_empty());
@@ -101,13 +100,13 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     /// Runs an operation that reads the event `first`, and remembers the event if that fails.
     pub(super) async fn attempt_read<T>(
         &self,
-        (life, stored): Source<'_>,
+        (incarnation, stored): Source<'_>,
         first: Seq,
         work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
     ) -> ArchiveResult<T> {
         let result = self.attempts(ArchiveOperation::Read, work).await;
         if result.is_err() {
-            self.failed_read.set(Some((life.clone(), stored, first)));
+            self.failed_read.set(Some((incarnation.clone(), stored, first)));
         }
         result
     }
@@ -122,8 +121,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             }
             let failed = self.failed_read.lock().clone();
             let read = async |_| match &failed {
-                Some((life, stored, seq)) => {
-                    self.store.read(life, *stored, *seq, *seq).await.map(drop)
+                Some((incarnation, stored, seq)) => {
+                    self.store.read(incarnation, *stored, *seq, *seq).await.map(drop)
                 }
                 // All other reads are listings.
                 None => self.store.all_redactions(None).await.map(drop),
@@ -141,8 +140,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         }
     }
 
-    fn is_packed(&self, (_, stored): Source<'_>) -> bool {
-        stored.is_some() || self.layout() == Some(Layout::Packed)
+    fn reads_parts(&self, (_, stored): Source<'_>) -> bool {
+        stored.is_some() || self.can(|it| !it.stores_by_id)
     }
 
     /// Caches a window of the `nearby` events. Returns consecutive events that include `first`.
@@ -152,37 +151,38 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         (first, last): (Seq, Seq),
         nearby: &RangeInclusive<Seq>,
     ) -> ArchiveResult<Vec<Line>> {
-        let (life, stored) = source;
-        let was_deleted = self.deleted.lock().has(life);
+        let (incarnation, stored) = source;
+        let was_deleted = self.deleted.lock().has(incarnation);
         let read = async |archive| {
             let began = self.clock.now();
-            let found = chunk::run_around(self.store.read(life, stored, first, last).await?, first);
+            let found =
+                chunk::run_around(self.store.read(incarnation, stored, first, last).await?, first);
             let mut lines = Vec::new();
             // A slow store's window would only time out.
             let is_quick = self.clock.now() - began < WINDOW_TIMEOUT * 3 / 4;
-            if is_quick && let Some(window) = self.window(life, &found, nearby) {
+            if is_quick && let Some(window) = self.window(incarnation, &found, nearby) {
                 let neighbours = Box::pin(self.fetch_window(source, window, &mut lines));
                 self.clock.timeout(WINDOW_TIMEOUT, neighbours).await;
             }
-            // A packed object names its life and its history, in whichever archive it lies.
-            if !self.is_packed(source) {
+            // A packed object names its incarnation and its history, in whichever archive it lies.
+            if !self.reads_parts(source) {
                 self.confirm_archive(archive).await?;
             }
             Ok((archive, [found, lines].concat()))
         };
         let (archive, mut lines) = self.attempt_read(source, first, read).await?;
         if lines.is_empty() {
-            return Err(ArchiveError::MissingEvent(life.session().clone(), first));
+            return Err(ArchiveError::MissingEvent(incarnation.session().clone(), first));
         }
         // Packed objects repeat events of their predecessors.
         lines.sort_by_key(|line| line.seq);
         lines.dedup_by_key(|line| line.seq);
 
         // An erasure on another thread is either known below, or empties the cache afterwards.
-        let mut cache = self.cache(life);
+        let mut cache = self.cache(incarnation);
         // A redaction may have emptied the cache meanwhile, and not reached the archive yet.
-        self.redactions(life).mask(&mut lines);
-        if cache.is_replaced(archive) || (!was_deleted && self.deleted.lock().has(life)) {
+        self.redactions(incarnation).mask(&mut lines);
+        if cache.is_replaced(archive) || (!was_deleted && self.deleted.lock().has(incarnation)) {
             // The new archive or the deletion has emptied the cache meanwhile.
             return Ok(chunk::run_around(lines, first));
         }
@@ -193,7 +193,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let start = keys::object_start(first);
         runs.sort_by_key(|run| Reverse(run[0].seq.0.abs_diff(start.0)));
         for run in runs {
-            cache.put(life, run, self.clock.now());
+            cache.put(incarnation, run, self.clock.now());
         }
         Ok(chunk::run_around(lines, first))
     }
@@ -207,7 +207,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     /// ones come first. A reader that goes backwards has cached them, so it gets the earlier ones.
     fn window(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         found: &[Line],
         nearby: &RangeInclusive<Seq>,
     ) -> Option<Window> {
@@ -217,11 +217,11 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let room = (self.window_bytes() * count / bytes_of(found))
             .min(WINDOW_EVENTS)
             .saturating_sub(count);
-        let cache = self.cache(life);
+        let cache = self.cache(incarnation);
         let later = room.min(nearby.end().0.saturating_sub(last.0));
-        let later = later.min(cache.missing_after(life, last));
+        let later = later.min(cache.missing_after(incarnation, last));
         let earlier = (room - later).min(first.0.saturating_sub(nearby.start().0));
-        let earlier = earlier.min(cache.missing_before(life, first));
+        let earlier = earlier.min(cache.missing_before(incarnation, first));
         (0 < earlier + later).then(|| Window {
             earlier: Seq(first.0 - earlier)..=Seq(first.0 - 1),
             later: last.next()..=Seq(last.0 + later),
@@ -231,14 +231,12 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     /// Adds a window's events as they arrive. A later read reports an object that fails here.
     async fn fetch_window(
         &self,
-        (life, stored): Source<'_>,
+        (incarnation, stored): Source<'_>,
         window: Window,
         lines: &mut Vec<Line>,
     ) {
-        let split = async |seqs| match self.store.objects() {
-            Some(objects) => objects.reads_of_objects(life, stored, seqs).await.unwrap_or_default(),
-            None => keys::split_read(seqs, keys::object_end),
-        };
+        let split =
+            async |seqs| self.store.split_read(incarnation, stored, seqs).await.unwrap_or_default();
         let later = split(window.later).await;
         let earlier = split(window.earlier).await;
         let mut reads = FuturesUnordered::new();
@@ -246,7 +244,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             let Ok(permit) = self.window_reads.try_acquire() else { break };
             reads.push(async move {
                 let _permit = permit;
-                self.store.read(life, stored, *seqs.start(), *seqs.end()).await
+                self.store.read(incarnation, stored, *seqs.start(), *seqs.end()).await
             });
         }
         // The neighbours' events may be far larger than those of the first object.

@@ -1,5 +1,5 @@
-//! Writes sessions. Nothing is written of a life that this node has deleted lately, and no text
-//! that it has redacted. A write that a mark or a receipt may rely on counts as a change.
+//! Writes sessions. Nothing is written of an incarnation that this node has deleted lately, and no
+//! text that it has redacted. A write that a watermark or a receipt may rely on counts as a change.
 
 use model::api::SessionRow;
 use model::archived::{EraseStep, Point};
@@ -12,13 +12,13 @@ use tokio::sync::SemaphorePermit;
 use super::Worker;
 use crate::archiver::counting::count_write;
 use crate::archiver::status::ArchiveOperation;
-use crate::archiver::{Backend, Clock, Writer};
+use crate::archiver::{Backend, Clock, Liveness, Writer};
 use crate::bucket::Bucket;
 use crate::erasure::{deletion_steps, redaction_steps};
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult, Conflict};
 use crate::formats::{Line, RecordDocument};
 use crate::packed::orphans::{self, Adopted};
-use crate::packed::part::{Frame, LifePart};
+use crate::packed::part::{Frame, Part};
 use crate::packed::{folder, packs, replacing};
 
 /// Compressing a larger part on an archiver's thread would delay clients' reads.
@@ -27,23 +27,26 @@ const SMALL_PART_BYTES: usize = 64 * 1024;
 impl<S: Backend, C: Clock> Writer for Worker<S, C> {
     async fn write_events(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
     ) -> ArchiveResult<(ArchiveId, Seq)> {
         let first = lines.first().expect("a write has events").seq;
+        let last = lines[lines.len() - 1].seq;
         let sizes: Vec<usize> = lines.iter().map(|line| line.json.len()).collect();
         let _room = self.reserve(row.bytes() + size_of_val(lines) + sizes.iter().sum::<usize>())?;
         let start = self.clock.now();
         let write = async |archive| {
             let mut lines = lines.to_vec();
-            self.redactions(life).mask(&mut lines);
-            Ok((archive, self.store.write(life, row, &lines).await?))
+            self.redactions(incarnation).mask(&mut lines);
+            Ok((archive, self.store.write(incarnation, row, &lines).await?))
         };
-        let written = self.in_turn(life, write).await;
+        let written = self.in_turn(incarnation, write).await;
         let inserted = written.as_ref().ok().map(|(_, stored)| stored.inserted);
         count_write(&row.creator.tenant_id, &sizes, inserted, self.clock.now() - start);
         let (archive, stored) = written?;
+        // The caller's watermark follows from this, and permits evictions.
+        assert!(stored.last <= last, "a store confirms only events that it has compared");
         if stored.inserted > 0 {
             self.board.access().on_stored();
         }
@@ -56,7 +59,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
 
     async fn write_session(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         row: &SessionRow,
         context: Option<&ContextState>,
     ) -> ArchiveResult<()> {
@@ -64,25 +67,25 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         let write = async |_| {
             let mut context = context.cloned();
             if let Some(context) = &mut context {
-                let later = self.redactions(life).after_state(row.last_seq, row.updated_at);
+                let later = self.redactions(incarnation).after_state(row.last_seq, row.updated_at);
                 later.mask_window(&mut context.window);
             }
-            self.store.write_session(life, row, context.as_ref()).await
+            self.store.write_session(incarnation, row, context.as_ref()).await
         };
-        self.in_turn(life, write).await.inspect(|()| self.board.count_change())
+        self.in_turn(incarnation, write).await.inspect(|()| self.board.count_change())
     }
 
     async fn end_turn(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         record: Option<&RecordDocument>,
     ) -> ArchiveResult<()> {
         let _room = self.reserve(record.map_or(0, |it| it.record.len()))?;
         let end = async |_| {
-            let record = record.filter(|it| !it.is_before(&self.redactions(life)));
-            deletion_steps::end_turn(&*self.store, life, record).await
+            let record = record.filter(|it| !it.is_before(&self.redactions(incarnation)));
+            deletion_steps::end_turn(&*self.store, incarnation, record).await
         };
-        self.in_turn(life, end).await.inspect(|()| self.board.count_change())
+        self.in_turn(incarnation, end).await.inspect(|()| self.board.count_change())
     }
 
     async fn put_pack(
@@ -94,7 +97,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         let _room = self.reserve(frames.iter().map(|it| it.bytes.len()).sum())?;
         let _turns = self.packing.read().await;
         let put = self.in_bucket(archive, ArchiveOperation::Write, async |bucket| {
-            let living = frames.iter().filter(|it| !self.deleted.lock().has(&it.life));
+            let living = frames.iter().filter(|it| !self.deleted.lock().has(&it.incarnation));
             let masked = living.map(|it| self.masked(it)).collect::<Result<Vec<_>, _>>()?;
             let key = packs::put(bucket, &masked, now).await?;
             if key.is_some() {
@@ -105,13 +108,13 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         put.await.inspect(|_| self.board.count_change())
     }
 
-    async fn put_object(&self, archive: ArchiveId, part: LifePart) -> ArchiveResult<Option<Point>> {
+    async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>> {
         let frame = self.encode(part).await?;
         let _room = self.reserve(frame.bytes.len())?;
-        self.board.progress().allow_upload(&frame.life, frame.bytes.len());
-        let _turn = self.turn(frame.life.session()).write().await;
+        self.board.progress().allow_upload(&frame.incarnation, frame.bytes.len());
+        let _turn = self.turn(frame.incarnation.session()).write().await;
         let put = self.in_bucket(archive, ArchiveOperation::Write, async |bucket| {
-            if self.deleted.lock().has(&frame.life) {
+            if self.deleted.lock().has(&frame.incarnation) {
                 return Ok(None);
             }
             let masked = self.masked(&frame)?;
@@ -126,28 +129,38 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         self.in_bucket(archive, ArchiveOperation::Cleanup, async |it| it.delete(key).await).await
     }
 
-    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool> {
+    async fn apply_tombstones(
+        &self,
+        archive: ArchiveId,
+        incarnation: &NumberedLife,
+    ) -> ArchiveResult<Liveness> {
         let apply = self.in_bucket(archive, ArchiveOperation::Cleanup, async |bucket| {
-            let replaced = replacing::replace(bucket, life).await;
-            match self.store.is_deleted(life).await? {
-                true => folder::erase(bucket, life).await.map(|()| true),
-                false => replaced.map(|()| false),
+            let replaced = replacing::replace(bucket, incarnation).await;
+            if self.store.is_deleted(incarnation).await? {
+                return folder::erase(bucket, incarnation).await.map(|()| Liveness::Deleted);
             }
+            replaced.map(|()| Liveness::Living)
         });
         apply.await
     }
 
-    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool> {
+    async fn check_living(
+        &self,
+        archive: ArchiveId,
+        incarnation: &NumberedLife,
+    ) -> ArchiveResult<Liveness> {
         let check = self.in_bucket(archive, ArchiveOperation::Cleanup, async |bucket| {
-            let is_marked = self.store.is_deleted(life).await?;
-            if is_marked && !self.deleted.lock().has(life) {
-                folder::erase(bucket, life).await?;
-                return Err(ArchiveError::Conflict(Seq(0)));
+            if !self.store.is_deleted(incarnation).await? {
+                return Ok(Liveness::Living);
             }
-            Ok(!is_marked)
+            if self.deleted.lock().has(incarnation) {
+                return Ok(Liveness::Deleted);
+            }
+            folder::erase(bucket, incarnation).await?;
+            Err(ArchiveError::Conflict(Conflict::Incarnation))
         });
         let checked = check.await;
-        self.report_conflict(life, checked.as_ref().err());
+        self.report_conflict(incarnation, checked.as_ref().err());
         checked
     }
 
@@ -165,10 +178,12 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         self.as_writer(ArchiveOperation::Cleanup, sweep).await
     }
 
-    async fn erase_step(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
+    async fn erase_step(&self, incarnation: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
         let erased = match what {
-            EraseStep::Text { redactions, step } => self.redact(life, redactions, *step).await,
-            _ => self.delete(life, what).await,
+            EraseStep::Text { redactions, step } => {
+                self.redact(incarnation, redactions, *step).await
+            }
+            _ => self.delete(incarnation, what).await,
         };
         if what.archive().is_some() {
             self.board.set_erase_error(erased.as_ref().err().map(ArchiveError::to_string));
@@ -182,7 +197,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
 
 impl<S: Backend, C: Clock> Worker<S, C> {
     /// Compresses a part.
-    pub(crate) async fn encode(&self, part: LifePart) -> ArchiveResult<Frame> {
+    pub(crate) async fn encode(&self, part: Part) -> ArchiveResult<Frame> {
         let record = part.state.record.as_ref().map_or(0, |record| record.len());
         let bytes = record + part.lines.iter().map(|line| line.json.len()).sum::<usize>();
         if bytes <= SMALL_PART_BYTES {
@@ -202,30 +217,32 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     /// Runs a write of the layout `v1` or of PostgreSQL, after the session's earlier writes.
     async fn in_turn<T>(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         write: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
     ) -> ArchiveResult<T> {
-        let _turn = self.turn(life.session()).write().await;
-        if self.deleted.lock().has(life) {
+        let _turn = self.turn(incarnation.session()).write().await;
+        if self.deleted.lock().has(incarnation) {
             return Err(ArchiveError::SessionDeleted);
         }
         let mut written = self.change(&write).await;
         if matches!(written, Err(ArchiveError::Conflict(_))) {
-            self.change(async |_| deletion_steps::erase_marked(&*self.store, life.session()).await)
-                .await?;
+            self.change(async |_| {
+                deletion_steps::erase_deleted(&*self.store, incarnation.session()).await
+            })
+            .await?;
             written = self.change(&write).await;
         }
-        if matches!(written, Err(ArchiveError::Conflict(Seq(0)))) {
-            Box::pin(self.note_refusal(life)).await?;
+        if matches!(written, Err(ArchiveError::Conflict(Conflict::Incarnation))) {
+            Box::pin(self.note_refusal(incarnation)).await?;
         }
-        self.report_conflict(life, written.as_ref().err());
+        self.report_conflict(incarnation, written.as_ref().err());
         written
     }
 
     /// Leaves a trace of a session whose id another one has, so that a restore can name both.
-    async fn note_refusal(&self, life: &NumberedLife) -> ArchiveResult<()> {
-        if self.board.is_new_conflict(life) && !self.store.is_deleted(life).await? {
-            self.amend_note(|note| note.set_refused(&life.life, true)).await?;
+    async fn note_refusal(&self, incarnation: &NumberedLife) -> ArchiveResult<()> {
+        if self.board.is_new_conflict(incarnation) && !self.store.is_deleted(incarnation).await? {
+            self.amend_note(|note| note.set_refused(&incarnation.life, true)).await?;
         }
         Ok(())
     }
@@ -239,13 +256,13 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     ) -> ArchiveResult<T> {
         self.check_archive(Some(archive)).await?;
         let no_packs = || ArchiveError::BadData("a database has no packs".to_owned());
-        let bucket = self.store.objects().ok_or_else(no_packs)?.bucket();
+        let bucket = self.store.parts().ok_or_else(no_packs)?.bucket();
         self.as_writer(operation, async |_| work(bucket).await).await
     }
 
     /// A part without the text of redactions that came after its events were read.
     fn masked(&self, frame: &Frame) -> ArchiveResult<Frame> {
-        let redactions = self.redactions(&frame.life);
+        let redactions = self.redactions(&frame.incarnation);
         if redactions.after_state(frame.name.end.seq, frame.name.updated_at).is_empty() {
             return Ok(frame.clone());
         }

@@ -1,15 +1,15 @@
 //! The earlier events that a session's objects repeat.
 
-use super::{MINUTE, Node, assert_whole, life};
+use super::{MINUTE, Node, assert_whole, incarnation};
 use crate::formats::Line;
 use crate::packed::folder::Folder;
 use crate::packed::name::Name;
-use crate::store::Store;
+use crate::store::{Administer, Store};
 use crate::tests::memory::{Memory, done, lines, session};
 
 /// The first and the last event of each object of the session `a`.
 fn ranges(bucket: &Memory) -> Vec<(u64, u64)> {
-    let folder = done(Folder::of_life(bucket, &life("a"))).unwrap();
+    let folder = done(Folder::of_incarnation(bucket, &incarnation("a"))).unwrap();
     let range = |name: &Name| (name.first.0, name.end.seq.0);
     folder.names().iter().map(range).collect()
 }
@@ -58,11 +58,11 @@ fn a_small_turn_repeats_at_most_64_kib() {
 fn a_converted_session_repeats_no_more_than_a_copied_one() {
     let bucket = Memory::default();
     let objects = bucket.node();
-    let (life, row) = session("a", 10);
-    let events: Vec<Line> = lines(&life, 1, 257, &"x".repeat(20_000));
-    done(objects.write(&life, &row, &events)).unwrap();
+    let (incarnation, row) = session("a", 10);
+    let events: Vec<Line> = lines(&incarnation, 1, 257, &"x".repeat(20_000));
+    done(objects.write(&incarnation, &row, &events)).unwrap();
     done(objects.switch_to_packed()).unwrap();
 
-    assert_eq!(done(objects.repack(life.session())), Ok(257));
+    assert_eq!(done(objects.repack(incarnation.session())), Ok(257));
     assert_eq!(ranges(&bucket), [(1, 256), (254, 257)]);
 }

@@ -110,7 +110,7 @@ impl Restore {
             super::choose(&source.browser, session, self.created_at)?;
         }
         for refused in source.browser.refused().map_err(Failure::failed)? {
-            if self.all || named.contains(&refused.life.session) {
+            if self.all || named.contains(&refused.incarnation.session) {
                 output::note(&refused.to_string());
             }
         }

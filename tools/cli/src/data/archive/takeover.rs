@@ -66,7 +66,12 @@ impl Discard {
         }
         if let Some(stored) = stored {
             browser.erase(&stored, now()).map_err(Failure::failed)?;
-        } else if browser.refused().map_err(Failure::failed)?.iter().all(|it| it.life != life) {
+        } else if browser
+            .refused()
+            .map_err(Failure::failed)?
+            .iter()
+            .all(|it| it.incarnation != life)
+        {
             return Err(not_found(&life));
         }
         browser.dismiss_refused(life).map_err(Failure::failed)?;

@@ -58,7 +58,7 @@ impl Verify {
         }
         for refused in browser.refused().map_err(Failure::failed)? {
             faults += 1;
-            let (session, fault) = (refused.life.session.as_str(), refused.to_string());
+            let (session, fault) = (refused.incarnation.session.as_str(), refused.to_string());
             output::line(&json!({ "session": session, "fault": fault }).to_string())?;
         }
         let totals = json!({ "sessions": sessions, "events": events, "faults": faults });
@@ -83,10 +83,10 @@ fn check(browser: &Browser, row: &SessionRow, progress: &Progress) -> (u64, Vec<
         }
         None => find_gaps(browser, row),
     };
-    let record = browser.record(&row.id).and_then(|record| {
+    let record = browser.record(&row.id).map_err(String::from).and_then(|record| {
         record.map_or(Ok(()), |(_, bytes)| SessionRecord::read(&bytes).map(drop))
     });
-    let others = browser.verify(&row.id).unwrap_or_else(|error| vec![error]);
+    let others = browser.verify(&row.id).unwrap_or_else(|error| vec![error.to_string()]);
     for fault in record.err().into_iter().chain(others) {
         if !faults.contains(&fault) {
             faults.push(fault);
@@ -126,7 +126,7 @@ fn find_gaps(browser: &Browser, row: &SessionRow) -> (u64, Vec<String>) {
             };
             read(browser, &row.id, first, last, count).unwrap_or_else(|it| vec![it.to_string()])
         }
-        Err(error) => vec![error],
+        Err(error) => vec![error.to_string()],
     };
     (events, faults)
 }

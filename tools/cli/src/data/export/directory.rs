@@ -152,7 +152,8 @@ impl Directory<'_> {
                 return read(&archived);
             }
         }
-        let marks = given.browser.deletions(session.id).map_err(|why| lacks(&why))?;
+        let marks =
+            given.browser.deletions(session.id).map_err(|error| lacks(&error.to_string()))?;
         match marks.iter().find(|mark| mark.is_of(&life_of(session))) {
             Some(mark) => Err(Unreadable::Deleted(mark.deleted_at)),
             None => Err(lacks("it no longer has this session, which may have been deleted since")),

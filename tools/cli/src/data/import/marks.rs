@@ -83,10 +83,12 @@ impl<'a> Marks<'a> {
             let browser = &given.browser;
             match browser.all_deletions().and_then(|it| Ok((it, browser.all_redactions()?))) {
                 Ok((deletions, redactions)) => {
-                    lives.deleted.extend(deletions.iter().map(|mark| MarkedLife::of(&mark.life)));
-                    lives.redacted = Redactions::by_life(redactions);
+                    lives
+                        .deleted
+                        .extend(deletions.iter().map(|mark| MarkedLife::of(&mark.incarnation)));
+                    lives.redacted = Redactions::by_incarnation(redactions);
                 }
-                Err(why) => unread(&given.place, &why),
+                Err(why) => unread(&given.place, &why.to_string()),
             }
         }
         let other = target.archive()?.filter(|own| !self.given.is_some_and(|given| own.is(given)));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 use std::{fs, thread};
 
-use archive::DeletionMark;
+use archive::DeletionTombstone;
 use model::ending::NumberedLife;
 use model::fork::is_keeper;
 use model::ids::SessionId;
@@ -207,7 +207,8 @@ fn a_restore_finishes_a_deletion_unless_a_fork_is_damaged() {
     let row = archive.browser().session(&SessionId::new("s").unwrap()).unwrap().unwrap();
     let life = NumberedLife::of(&row, 0);
     let key = format!("deletions/v1/cw/{:016}-0-kept.json", row.created_at.0);
-    let mark = DeletionMark { life, deleted_at: row.created_at, is_erasable: false };
+    let mark =
+        DeletionTombstone { incarnation: life, deleted_at: row.created_at, is_erasable: false };
     fs::create_dir_all(archive.path().join("deletions/v1/cw")).unwrap();
     fs::write(archive.path().join(&key), mark.json()).unwrap();
     let events = archive.path().join("events/v1/Zg/1.ndjson");

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use archive::ArchiveError;
 use model::ending::NumberedLife;
 use net::{IMPORT_BATCH_SESSIONS_MAX, PositionQuery};
 
@@ -49,7 +50,7 @@ impl Restoring<'_> {
     /// cluster has them.
     pub(super) fn clean_up(&self, skipped: &[NumberedLife]) -> Result<(), Failure> {
         let browser = &self.source.browser;
-        let failed = |why: String| {
+        let failed = |why: ArchiveError| {
             Failure::failed(format!(
                 "all sessions were restored, but text of deleted sessions may remain in the \
                  archive: {why}; repeat the command"
@@ -79,9 +80,9 @@ impl Restoring<'_> {
         }
         let unused = self.unused(skipped)?;
         let erased = parallel::map(&unused, |life| browser.erase(life, now()));
-        erased.into_iter().collect::<Result<(), String>>().map_err(failed)?;
+        erased.into_iter().collect::<Result<(), _>>().map_err(failed)?;
         let mut unused =
-            self.unused(&marks.into_iter().map(|mark| mark.life).collect::<Vec<_>>())?;
+            self.unused(&marks.into_iter().map(|mark| mark.incarnation).collect::<Vec<_>>())?;
         unused.sort_unstable();
         // A mark that is newer than the list belongs to this cluster.
         browser.finish_deletions(|life| unused.binary_search(life).is_err()).map_err(failed)

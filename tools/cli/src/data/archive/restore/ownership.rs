@@ -4,7 +4,6 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::Layout;
 use model::error::Fatal;
 use model::ids::ArchiveId;
 
@@ -44,7 +43,7 @@ impl Restoring<'_> {
     /// # Errors
     /// If another cluster owns the packed archive that the server uses.
     pub(super) fn archive_to_attach(&self) -> Result<Option<ArchiveId>, Failure> {
-        if self.source.browser.layout().map_err(Failure::failed)? == Layout::V1 {
+        if !self.source.browser.capabilities().map_err(Failure::failed)?.takes_parts() {
             return Ok(None);
         }
         match self.claimant().access()? {

@@ -99,7 +99,7 @@ impl Restoring<'_> {
                 match found {
                     Ok(Some(session)) if !is_keeper(id.as_str()) => sessions.push(session),
                     Ok(_) => self.note_missing(id, listed, sender)?,
-                    Err(why) => self.skip_damaged(id, &why)?,
+                    Err(error) => self.skip_damaged(id, &error.to_string())?,
                 }
             }
             if !enqueue(sessions, queue) {

@@ -1,23 +1,31 @@
 //! The identity of the archive in a bucket: its id, its layout and its owner.
+//! `conditions` probes the store, and `counters` remember the identity.
+
+pub(crate) mod conditions;
+pub(crate) mod counters;
 
 use model::config::ArchiveLayout;
 use model::ids::ArchiveId;
 use serde::{Deserialize, Serialize};
 
-use super::counters;
 use crate::bucket::{Bucket, Only, delete_all, list_all, put_if};
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::{OwnerNote, keys};
-use crate::store::Layout;
+use crate::locked::Locked;
 use crate::store::evidence::Remains;
+use crate::store::{Identity, Layout};
+
+/// The result of a node's last [`find`]. A command has none.
+#[derive(Debug, Default)]
+pub(crate) struct KnownIdentity(Locked<Option<Identity>>);
 
 /// The content of `archive.json`.
 #[derive(Debug, Clone)]
-pub(super) struct Label {
-    pub(super) id: ArchiveId,
-    pub(super) layout: Layout,
+pub(crate) struct Label {
+    pub(crate) id: ArchiveId,
+    pub(crate) layout: Layout,
     /// `None` in the layout `v1`, which has the owner in another object.
-    pub(super) owner: Option<OwnerNote>,
+    pub(crate) owner: Option<OwnerNote>,
 }
 
 /// A packed archive has its id under another name, so that releases without that layout refuse the
@@ -34,6 +42,25 @@ struct Document {
     layout: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<OwnerNote>,
+}
+
+impl KnownIdentity {
+    pub(crate) fn get(&self) -> Option<Identity> {
+        self.0.get()
+    }
+
+    /// No thread sees another identity before `on_change` has returned.
+    pub(crate) fn set(&self, identity: Identity, on_change: impl FnOnce()) {
+        let mut known = self.0.lock();
+        if known.replace(identity) != Some(identity) {
+            on_change();
+        }
+    }
+
+    /// True until a probe has shown otherwise.
+    pub(crate) fn has_conditional_writes(&self) -> bool {
+        self.get().is_none_or(|identity| identity.capabilities.has_conditional_writes)
+    }
 }
 
 impl Label {
@@ -66,12 +93,47 @@ impl Label {
     }
 }
 
+/// Reads the archive's identity, and creates an id for a new archive.
+pub(crate) async fn find(
+    bucket: &impl Bucket,
+    known: Option<Identity>,
+    new_layout: ArchiveLayout,
+) -> ArchiveResult<Identity> {
+    let (label, has_conditional_writes) = match (known, label(bucket).await?) {
+        (Some(known), Some(label)) if known.id == label.id => {
+            (label, known.capabilities.has_conditional_writes)
+        }
+        (Some(_), None) => return Err(vanished()),
+        (_, Some(label)) => (label, conditions::discover(bucket).await?.is_complete()),
+        (None, None) => {
+            let support = conditions::discover(bucket).await?;
+            (create(bucket, None, new_layout).await?, support.is_complete())
+        }
+    };
+    let Label { id, layout, .. } = label;
+    Ok(Identity { id, layout, capabilities: layout.capabilities(has_conditional_writes) })
+}
+
+/// The layout that the archive names now, or would get. This function writes nothing.
+pub(crate) async fn layout(
+    bucket: &impl Bucket,
+    new_layout: ArchiveLayout,
+) -> ArchiveResult<Layout> {
+    if let Some(label) = label(bucket).await? {
+        return Ok(label.layout);
+    }
+    match layout_of_objects(bucket).await? {
+        Some(layout) => Ok(layout),
+        None => first_layout(bucket, new_layout).await,
+    }
+}
+
 /// The id, if the archive has one.
-pub(super) async fn read(bucket: &impl Bucket) -> ArchiveResult<Option<ArchiveId>> {
+pub(crate) async fn read(bucket: &impl Bucket) -> ArchiveResult<Option<ArchiveId>> {
     Ok(label(bucket).await?.map(|label| label.id))
 }
 
-pub(super) async fn label(bucket: &impl Bucket) -> ArchiveResult<Option<Label>> {
+async fn label(bucket: &impl Bucket) -> ArchiveResult<Option<Label>> {
     bucket.get(keys::ARCHIVE).await?.map(|object| parse(&object.body)).transpose()
 }
 
@@ -81,7 +143,7 @@ fn parse(json: &[u8]) -> ArchiveResult<Label> {
 }
 
 /// The layout that the sessions in a bucket have; `None` if it has none.
-pub(super) async fn layout_of_objects(bucket: &impl Bucket) -> ArchiveResult<Option<Layout>> {
+async fn layout_of_objects(bucket: &impl Bucket) -> ArchiveResult<Option<Layout>> {
     let has = async |prefix| bucket.list(prefix, None).await.map(|page| !page.keys.is_empty());
     Ok(match (has(keys::SESSIONS).await?, has(keys::PACKS).await? || has(keys::PACKED).await?) {
         (false, false) => None,
@@ -93,16 +155,13 @@ pub(super) async fn layout_of_objects(bucket: &impl Bucket) -> ArchiveResult<Opt
 
 /// The layout for a bucket without a label and without sessions. A predecessor may have left events
 /// whose sessions it never stored.
-pub(super) async fn first_layout(
-    bucket: &impl Bucket,
-    wanted: ArchiveLayout,
-) -> ArchiveResult<Layout> {
+async fn first_layout(bucket: &impl Bucket, wanted: ArchiveLayout) -> ArchiveResult<Layout> {
     let is_packed =
         wanted == ArchiveLayout::Packed && bucket.list(keys::EVENTS, None).await?.keys.is_empty();
     Ok(if is_packed { Layout::Packed } else { Layout::V1 })
 }
 
-pub(super) async fn remains(bucket: &impl Bucket) -> ArchiveResult<Remains> {
+pub(crate) async fn remains(bucket: &impl Bucket) -> ArchiveResult<Remains> {
     if layout_of_objects(bucket).await?.is_none() {
         return Ok(Remains::NoSession);
     }
@@ -111,7 +170,7 @@ pub(super) async fn remains(bucket: &impl Bucket) -> ArchiveResult<Remains> {
 }
 
 /// See [`Store::create_identity`](crate::store::Store::create_identity).
-pub(super) async fn create(
+pub(crate) async fn create(
     bucket: &impl Bucket,
     proven: Option<ArchiveId>,
     new_layout: ArchiveLayout,
@@ -149,7 +208,7 @@ pub(super) async fn create(
 
 /// Changes the label, unless another writer changes it meanwhile: the caller's next check shows
 /// that. `changed` returns `None` to leave the label as it is.
-pub(super) async fn change(
+pub(crate) async fn change(
     bucket: &impl Bucket,
     changed: impl AsyncFnOnce(Label) -> ArchiveResult<Option<Label>>,
 ) -> ArchiveResult<()> {
@@ -161,7 +220,7 @@ pub(super) async fn change(
 
 /// Reads the label each time. Another node may have switched the layout, which leaves an outdated
 /// note in the object of `v1`.
-pub(super) async fn owner(
+pub(crate) async fn owner(
     bucket: &impl Bucket,
     had_label: bool,
 ) -> ArchiveResult<Option<OwnerNote>> {
@@ -172,14 +231,14 @@ pub(super) async fn owner(
     }
 }
 
-pub(super) async fn owner_in_v1(bucket: &impl Bucket) -> ArchiveResult<Option<OwnerNote>> {
+pub(crate) async fn owner_in_v1(bucket: &impl Bucket) -> ArchiveResult<Option<OwnerNote>> {
     let Some(object) = bucket.get(keys::OWNER).await? else { return Ok(None) };
     let damaged =
         |why| ArchiveError::Permanent(format!("object {} is damaged: {why}", keys::OWNER));
     OwnerNote::parse(&object.body).map(Some).map_err(damaged)
 }
 
-pub(super) async fn replace_owner(
+pub(crate) async fn replace_owner(
     bucket: &impl Bucket,
     found: Option<OwnerNote>,
     note: OwnerNote,
@@ -198,6 +257,6 @@ pub(super) async fn replace_owner(
     change(bucket, changed).await
 }
 
-pub(super) fn vanished() -> ArchiveError {
+fn vanished() -> ArchiveError {
     ArchiveError::Vanished(format!("object {}", keys::ARCHIVE))
 }

@@ -6,41 +6,44 @@ use model::ids::{Seq, SessionId};
 
 use super::{checksums, listing, records, sessions};
 use crate::bucket::Bucket;
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult, Conflict};
 use crate::formats::{Line, chunk, keys};
 
-/// Reads events of a life that belong to the same 256. Returns none if the layout lacks the id.
-pub(super) async fn of_life(
+/// Reads events of an incarnation that belong to the same 256. Returns none if the layout lacks the
+/// id.
+pub(super) async fn of_incarnation(
     bucket: &impl Bucket,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     first: Seq,
     last: Seq,
 ) -> ArchiveResult<Vec<Line>> {
-    let (lines, is_proven) = checked_objects(bucket, life, first, last).await?;
+    let (lines, is_proven) = checked_objects(bucket, incarnation, first, last).await?;
     if is_proven {
         return Ok(lines);
     }
-    if !is_stored(bucket, life).await? || lines.is_empty() {
+    if !is_stored(bucket, incarnation).await? || lines.is_empty() {
         return Ok(Vec::new());
     }
     // The session's object is written before its events and deleted after them, but a restore can
-    // bring it back. So only a read between two checks of it has no lines of a later life.
-    let (lines, is_proven) = checked_objects(bucket, life, first, last).await?;
-    Ok(if is_proven || is_stored(bucket, life).await? { lines } else { Vec::new() })
+    // bring it back. So only a read between two checks of it has no lines of a later incarnation.
+    let (lines, is_proven) = checked_objects(bucket, incarnation, first, last).await?;
+    Ok(if is_proven || is_stored(bucket, incarnation).await? { lines } else { Vec::new() })
 }
 
-/// Reads events of the life's id, and whether checksums prove that this life wrote them all.
+/// Reads events of the incarnation's id, and whether checksums prove that this incarnation wrote
+/// them all.
 async fn checked_objects(
     bucket: &impl Bucket,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     first: Seq,
     last: Seq,
 ) -> ArchiveResult<(Vec<Line>, bool)> {
     let mut is_proven = true;
     let checked = async |start| {
-        let (lines, writer) = checked_object(bucket, life.session(), start).await?;
-        let is_own =
-            |it: NumberedLife| (it.life, it.generation) == (life.life.clone(), life.generation);
+        let (lines, writer) = checked_object(bucket, incarnation.session(), start).await?;
+        let is_own = |it: NumberedLife| {
+            (it.life, it.generation) == (incarnation.life.clone(), incarnation.generation)
+        };
         is_proven &= writer.is_some_and(is_own);
         Ok(lines)
     };
@@ -48,11 +51,11 @@ async fn checked_objects(
     Ok((lines, is_proven))
 }
 
-/// Whether the life's id has a session's object. That of another life is a conflict.
-async fn is_stored(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<bool> {
-    match sessions::document(bucket, &keys::session(life.session())).await? {
-        Some(document) if document.is_of(life) => Ok(true),
-        Some(_) => Err(ArchiveError::Conflict(Seq(0))),
+/// Whether the incarnation's id has a session's object. That of another incarnation is a conflict.
+async fn is_stored(bucket: &impl Bucket, incarnation: &NumberedLife) -> ArchiveResult<bool> {
+    match sessions::document(bucket, &keys::session(incarnation.session())).await? {
+        Some(document) if document.is_of(incarnation) => Ok(true),
+        Some(_) => Err(ArchiveError::Conflict(Conflict::Incarnation)),
         None => Ok(false),
     }
 }
@@ -88,7 +91,7 @@ pub(super) async fn object(
     }
 }
 
-/// The same, and the life whose checksum covers all of the events.
+/// The same, and the incarnation whose checksum covers all of the events.
 pub(super) async fn checked_object(
     bucket: &impl Bucket,
     session: &SessionId,
@@ -114,7 +117,7 @@ pub(super) async fn checked_object(
             let key = keys::events(session, start);
             Err(ArchiveError::damaged(&key, "its events do not match their checksum"))
         }
-        // A late writer of an earlier life has left the checksum.
+        // A late writer of an earlier incarnation has left the checksum.
         Some(_) | None => Ok((lines, None)),
     }
 }
@@ -127,7 +130,7 @@ pub(super) async fn verify(
     let Some(first) = sessions::document(bucket, &keys::session(session)).await? else {
         return Ok(Vec::new());
     };
-    let record = records::read(bucket, session).await?.filter(|it| first.is_of(&it.life));
+    let record = records::read(bucket, session).await?.filter(|it| first.is_of(&it.incarnation));
     let mut expected = listing::checksum_starts(bucket, session).await?;
     expected.extend(record.and_then(|record| record.open).map(|open| Seq(open.start)));
     expected.dedup();

@@ -10,14 +10,14 @@ use bytes::Bytes;
 use model::ending::NumberedLife;
 use model::ids::Seq;
 
-use super::checksums;
-use super::{Objects, identity};
+use super::open_objects::OpenObject;
+use super::{V1Layout, checksums};
 use crate::bucket::{Bucket, Only, Put, Tag, put_if};
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::chunk::Checksum;
 use crate::formats::{Line, chunk, keys};
-use crate::objects::open_objects::OpenObject;
-use crate::store::Stored;
+use crate::identity;
+use crate::store::{Stored, WriteOutcome};
 
 /// An unfinished object above this size is overwritten only once in `LARGE_PAUSE`.
 const LARGE_BYTES: usize = 8 * 1024 * 1024;
@@ -32,17 +32,17 @@ struct Taken {
     full: bool,
 }
 
-impl<B: Bucket> Objects<B> {
+impl<B: Bucket> V1Layout<B> {
     pub(super) async fn write_events(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         lines: &[Line],
     ) -> ArchiveResult<Stored> {
         let mut stored = Stored { last: Seq(lines[0].seq.0 - 1), inserted: 0 };
         for some in
             lines.chunk_by(|one, next| keys::object_start(one.seq) == keys::object_start(next.seq))
         {
-            let chunk = match self.write_chunk(life, some).await {
+            let chunk = match self.write_chunk(incarnation, some).await {
                 // The events written so far count; the rest follows when the object may be written
                 // again.
                 Err(ArchiveError::Throttled(_)) if lines[0].seq <= stored.last => break,
@@ -59,16 +59,16 @@ impl<B: Bucket> Objects<B> {
         Ok(stored)
     }
 
-    pub(super) fn conditional(&self) -> bool {
-        self.identity.lock().is_none_or(|identity| identity.conditional)
-    }
-
     /// Writes events that belong to the same object, or to several if they are very large.
-    async fn write_chunk(&self, life: &NumberedLife, lines: &[Line]) -> ArchiveResult<Stored> {
+    async fn write_chunk(
+        &self,
+        incarnation: &NumberedLife,
+        lines: &[Line],
+    ) -> ArchiveResult<Stored> {
         let chunk = keys::object_start(lines[0].seq);
         let mut lost = 0;
         'again: loop {
-            let known = self.open.lock().get(life).cloned();
+            let known = self.open.lock().get(incarnation).cloned();
             let known = known.filter(|open| keys::object_start(open.start) == chunk);
             let mut start = known.as_ref().map_or(chunk, |open| open.start);
             let mut inserted = 0;
@@ -79,21 +79,23 @@ impl<B: Bucket> Objects<B> {
                 let begins = rest[0].seq == start;
                 let known = known.take().filter(|_| begins);
                 let taken = match &known {
-                    Some(open) => self.extend(life, open, rest).await?,
-                    None if begins && self.conditional() => self.create(life, rest).await?,
+                    Some(open) => self.extend(incarnation, open, rest).await?,
+                    None if begins && self.is_conditional() => {
+                        self.create(incarnation, rest).await?
+                    }
                     None => None,
                 };
                 // A cached object that still exists proves that the archive is the same one.
                 let is_proven = known.is_some() && taken.is_some();
                 let taken = match taken {
                     Some(taken) => Some(taken),
-                    None => self.merge(life, start, rest).await?,
+                    None => self.merge(incarnation, start, rest).await?,
                 };
                 let Some(taken) = taken else {
-                    self.open.lock().forget(life);
+                    self.open.lock().forget(incarnation);
                     lost += 1;
                     if lost == self.tries {
-                        let key = keys::events(life.session(), start);
+                        let key = keys::events(incarnation.session(), start);
                         let text =
                             format!("{lost} writes of {key} lost races against other writers");
                         return Err(ArchiveError::Transient(text));
@@ -104,7 +106,7 @@ impl<B: Bucket> Objects<B> {
                 if !is_proven {
                     self.must_be_the_same().await?;
                 }
-                self.write_checksum(life, start, &taken).await?;
+                self.write_checksum(incarnation, start, &taken).await?;
                 inserted += taken.inserted;
                 if !taken.full {
                     return Ok(Stored { last: taken.last, inserted });
@@ -120,15 +122,15 @@ impl<B: Bucket> Objects<B> {
     /// Stores the checksum of an object that has become complete.
     async fn write_checksum(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         start: Seq,
         taken: &Taken,
     ) -> ArchiveResult<()> {
         let is_complete =
             start <= taken.last && (taken.full || taken.last == keys::object_end(taken.last));
-        let checksum = self.open.lock().get(life).map(|open| open.checksum);
+        let checksum = self.open.lock().get(incarnation).map(|open| open.checksum);
         match checksum.filter(|it| is_complete && it.start == start.0) {
-            Some(checksum) => checksums::write(&self.bucket, life, checksum).await,
+            Some(checksum) => checksums::write(&self.bucket, incarnation, checksum).await,
             None => Ok(()),
         }
     }
@@ -137,7 +139,7 @@ impl<B: Bucket> Objects<B> {
     /// object has other content, or another writer was faster.
     async fn extend(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         open: &OpenObject,
         lines: &[Line],
     ) -> ArchiveResult<Option<Taken>> {
@@ -153,33 +155,41 @@ impl<B: Bucket> Objects<B> {
         let done = full || last == keys::object_end(last);
         let waits =
             LARGE_BYTES < body.len() && !done && self.bucket.clock() - open.written < LARGE_PAUSE;
-        if body.len() == open.bytes || waits || !(done || self.conditional()) {
+        if body.len() == open.bytes || waits || !(done || self.is_conditional()) {
             return Ok(Some(Taken { last: open.last, inserted: 0, full }));
         }
         let inserted = lines.iter().filter(|line| open.last < line.seq).count();
         let only = Only::IfUnchanged(open.tag.clone());
-        let put = self.put(life, open.start, lines, body, &only).await?;
-        Ok(put.then_some(Taken { last, inserted, full }))
+        let put = self.put(incarnation, open.start, lines, body, &only).await?;
+        Ok((put == WriteOutcome::Written).then_some(Taken { last, inserted, full }))
     }
 
     /// Creates an object. Returns `None` if it exists.
-    async fn create(&self, life: &NumberedLife, lines: &[Line]) -> ArchiveResult<Option<Taken>> {
+    async fn create(
+        &self,
+        incarnation: &NumberedLife,
+        lines: &[Line],
+    ) -> ArchiveResult<Option<Taken>> {
         let fitting = chunk::fitting(lines);
         let (lines, left) = lines.split_at(fitting);
         let last = lines[fitting - 1].seq;
         let body = chunk::body(lines);
-        let put = self.put(life, lines[0].seq, lines, body, &Only::IfAbsent).await?;
-        Ok(put.then_some(Taken { last, inserted: fitting, full: !left.is_empty() }))
+        let put = self.put(incarnation, lines[0].seq, lines, body, &Only::IfAbsent).await?;
+        Ok((put == WriteOutcome::Written).then_some(Taken {
+            last,
+            inserted: fitting,
+            full: !left.is_empty(),
+        }))
     }
 
     /// Reads an object and adds the missing events. Returns `None` if another writer was faster.
     async fn merge(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         start: Seq,
         lines: &[Line],
     ) -> ArchiveResult<Option<Taken>> {
-        let key = keys::events(life.session(), start);
+        let key = keys::events(incarnation.session(), start);
         let found = self.bucket.get(&key).await?;
         let (there, only, bytes) = match &found {
             Some(object) => {
@@ -192,9 +202,9 @@ impl<B: Bucket> Objects<B> {
         let known_last = there.last().map(|line| line.seq);
         let merged = chunk::merge(there, lines)?;
         if let Some(last) = known_last
-            && self.was_cut_after(life, last, &merged).await?
+            && self.was_cut_after(incarnation, last, &merged).await?
         {
-            self.open.lock().forget(life);
+            self.open.lock().forget(incarnation);
             return Ok(Some(Taken { last, inserted: 0, full: true }));
         }
         let fitting = chunk::fitting(&merged).max(before);
@@ -204,13 +214,13 @@ impl<B: Bucket> Objects<B> {
             // Nothing is missing. If the object is full, the following events belong to the next
             // one.
             if let Some(object) = found {
-                self.remember(life, start, kept, &object.body, object.tag);
+                self.remember(incarnation, start, kept, &object.body, object.tag);
             }
             return Ok(Some(Taken { last, inserted: 0, full }));
         }
         let done = full || last == keys::object_end(last);
         let is_whole = done && kept[0].seq == start;
-        if !is_whole && !self.conditional() {
+        if !is_whole && !self.is_conditional() {
             // All writers write the same content, so an overwrite loses nothing.
             let last = known_last.unwrap_or(Seq(start.0 - 1));
             return Ok(Some(Taken { last, inserted: 0, full: false }));
@@ -218,74 +228,76 @@ impl<B: Bucket> Objects<B> {
         let body = chunk::body(kept);
         debug_assert!(bytes < body.len(), "an object only grows");
         let inserted = kept.len() - before;
-        let put = self.put(life, start, kept, body, &only).await?;
-        Ok(put.then_some(Taken { last, inserted, full }))
+        let put = self.put(incarnation, start, kept, body, &only).await?;
+        Ok((put == WriteOutcome::Written).then_some(Taken { last, inserted, full }))
     }
 
     /// Whether the events after `last` have an object of their own, although they would fit since a
     /// redaction.
     async fn was_cut_after(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         last: Seq,
         lines: &[Line],
     ) -> ArchiveResult<bool> {
         if last == keys::object_end(last) || !lines.iter().any(Line::is_redacted) {
             return Ok(false);
         }
-        Ok(self.bucket.get(&keys::events(life.session(), last.next())).await?.is_some())
+        Ok(self.bucket.get(&keys::events(incarnation.session(), last.next())).await?.is_some())
     }
 
-    /// Writes an event object; returns false if the condition did not hold.
+    /// Writes an event object, if the condition holds.
     async fn put(
         &self,
-        life: &NumberedLife,
+        incarnation: &NumberedLife,
         start: Seq,
         lines: &[Line],
         body: Vec<u8>,
         only: &Only,
-    ) -> ArchiveResult<bool> {
+    ) -> ArchiveResult<WriteOutcome> {
         let body = Bytes::from(body);
-        let key = keys::events(life.session(), start);
-        let only = if self.conditional() { only } else { &Only::Always };
+        let key = keys::events(incarnation.session(), start);
+        let only = if self.is_conditional() { only } else { &Only::Always };
         match put_if(&self.bucket, &key, body.clone(), only).await? {
             Put::Done(tag) => {
-                self.remember(life, start, lines, &body, tag);
-                Ok(true)
+                self.remember(incarnation, start, lines, &body, tag);
+                Ok(WriteOutcome::Written)
             }
             Put::Refused if matches!(only, Only::IfUnchanged(_)) => {
                 match self.bucket.get(&key).await? {
-                    Some(_) => Ok(false),
+                    Some(_) => Ok(WriteOutcome::Refused),
                     None => {
-                        self.open.lock().forget(life);
+                        self.open.lock().forget(incarnation);
                         Err(ArchiveError::Vanished(format!("object {key}")))
                     }
                 }
             }
-            Put::Refused | Put::Unsupported => Ok(false),
+            Put::Refused | Put::Unsupported => Ok(WriteOutcome::Refused),
         }
     }
 
     /// Checks that the archive is still the one found last.
     async fn must_be_the_same(&self) -> ArchiveResult<()> {
-        let known = self.identity.lock().map(|identity| identity.id);
+        let known = self.identity.get().map(|identity| identity.id);
         if known.is_none() || identity::read(&self.bucket).await? == known {
             return Ok(());
         }
-        self.open.lock().forget_all();
+        self.forget_all();
         Err(ArchiveError::Vanished("an object that was written before".to_owned()))
     }
 
-    fn remember(&self, life: &NumberedLife, start: Seq, lines: &[Line], body: &[u8], tag: Tag) {
+    fn remember(
+        &self,
+        incarnation: &NumberedLife,
+        start: Seq,
+        lines: &[Line],
+        body: &[u8],
+        tag: Tag,
+    ) {
         let checksum = Checksum::of(start, lines);
         let (bytes, hash, written) = (body.len(), blake3::hash(body), self.bucket.clock());
         let object =
             OpenObject { start, last: Seq(checksum.last), bytes, hash, checksum, tag, written };
-        self.open.lock().put(life.clone(), object);
-    }
-
-    /// Whether nothing is known about a session, so that it may have no session object yet.
-    pub(super) fn is_new(&self, life: &NumberedLife) -> bool {
-        self.open.lock().get(life).is_none()
+        self.open.lock().put(incarnation.clone(), object);
     }
 }

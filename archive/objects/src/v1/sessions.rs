@@ -5,10 +5,10 @@
 
 use model::api::SessionRow;
 use model::history::ContextState;
-use model::ids::{Seq, SessionId};
+use model::ids::SessionId;
 
 use crate::bucket::{Bucket, Object, Only, Put, put_if};
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult, Conflict};
 use crate::formats::{ContextDocument, SessionDocument, keys};
 
 /// Attempts of a write that conflicts with other writers.
@@ -24,7 +24,8 @@ pub(super) async fn write(
     let document = SessionDocument::of(row, generation);
     let first = keys::session(&row.id);
     let create = || put_if(bucket, &first, document.as_made().into(), &Only::IfAbsent);
-    // The first object says which life the archive holds, so no other life may overwrite it.
+    // The first object says which incarnation the archive holds, so no other incarnation may
+    // overwrite it.
     let mut is_checked = if is_conditional {
         create().await? != Put::Refused
     } else {
@@ -69,7 +70,7 @@ fn same(there: Option<&SessionDocument>, document: &SessionDocument) -> ArchiveR
     if there.is_none_or(|there| there.is_same_session(document)) {
         return Ok(());
     }
-    Err(ArchiveError::Conflict(Seq(0)))
+    Err(ArchiveError::Conflict(Conflict::Incarnation))
 }
 
 /// Stores a context's current state, unless it is there. The session is written first, so a stored

@@ -7,9 +7,10 @@
 use crate::bucket::{Bucket, Only, Put, put_if};
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::keys;
+use crate::store::WriteOutcome;
 use crate::store::evidence::{Counted, Counter};
 
-pub(super) async fn read(
+pub(crate) async fn read(
     bucket: &impl Bucket,
     node: &str,
     is_conditional: bool,
@@ -21,25 +22,38 @@ pub(super) async fn read(
     Ok(Counted { count, store_run: 0 })
 }
 
-pub(super) async fn replace(
+pub(crate) async fn replace(
     bucket: &impl Bucket,
     node: &str,
     found: u64,
     new: &Counter,
     is_conditional: bool,
-) -> ArchiveResult<bool> {
+) -> ArchiveResult<WriteOutcome> {
     if !is_conditional {
-        // After a rollback, `found` is the witness's count, and the counter may be ahead of it.
-        return Ok(write(bucket, &witness_key(node), new, &Only::Always).await?
-            && (found..new.count).contains(&count_at(bucket, &key(node)).await?)
-            && write(bucket, &key(node), new, &Only::Always).await?);
+        return replace_with_witness(bucket, node, found, new).await;
     }
     let object = bucket.get(&key(node)).await?;
     if Counter::count_in(object.as_ref().map(|it| &it.body[..])) != found {
-        return Ok(false);
+        return Ok(WriteOutcome::Refused);
     }
     let only = object.map_or(Only::IfAbsent, |object| Only::IfUnchanged(object.tag));
     write(bucket, &key(node), new, &only).await
+}
+
+async fn replace_with_witness(
+    bucket: &impl Bucket,
+    node: &str,
+    found: u64,
+    new: &Counter,
+) -> ArchiveResult<WriteOutcome> {
+    if write(bucket, &witness_key(node), new, &Only::Always).await? == WriteOutcome::Refused {
+        return Ok(WriteOutcome::Refused);
+    }
+    // After a rollback, `found` is the witness's count, and the counter may be ahead of it.
+    if !(found..new.count).contains(&count_at(bucket, &key(node)).await?) {
+        return Ok(WriteOutcome::Refused);
+    }
+    write(bucket, &key(node), new, &Only::Always).await
 }
 
 async fn count_at(bucket: &impl Bucket, key: &str) -> ArchiveResult<u64> {
@@ -51,11 +65,14 @@ async fn write(
     key: &str,
     counter: &Counter,
     only: &Only,
-) -> ArchiveResult<bool> {
+) -> ArchiveResult<WriteOutcome> {
     match put_if(bucket, key, counter.json().into(), only).await {
-        // The next check writes it. The store takes other objects meanwhile.
-        Err(ArchiveError::Throttled(_)) => Ok(false),
-        put => Ok(matches!(put?, Put::Done(_))),
+        // The next check writes a throttled counter. The store takes other objects meanwhile.
+        Err(ArchiveError::Throttled(_)) | Ok(Put::Refused | Put::Unsupported) => {
+            Ok(WriteOutcome::Refused)
+        }
+        Ok(Put::Done(_)) => Ok(WriteOutcome::Written),
+        Err(error) => Err(error),
     }
 }
 

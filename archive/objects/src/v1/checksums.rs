@@ -11,26 +11,26 @@ use crate::bucket::{Bucket, Only};
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::chunk::Checksum;
 use crate::formats::keys;
-use crate::formats::sealed::{LifeMembers, seal, unseal};
+use crate::formats::sealed::{IncarnationMembers, seal, unseal};
 
 #[derive(Serialize, Deserialize)]
 struct Document {
     #[serde(flatten)]
-    life: LifeMembers,
+    incarnation: IncarnationMembers,
     events: Checksum,
 }
 
 pub(super) async fn write(
     bucket: &impl Bucket,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     events: Checksum,
 ) -> ArchiveResult<()> {
-    let key = keys::checksum(life.session(), Seq(events.start));
-    let document = seal(&Document { life: LifeMembers::of(life), events });
+    let key = keys::checksum(incarnation.session(), Seq(events.start));
+    let document = seal(&Document { incarnation: IncarnationMembers::of(incarnation), events });
     bucket.put(&key, document.into(), &Only::Always).await.map(drop)
 }
 
-/// The checksum of a complete object, and the life that wrote it.
+/// The checksum of a complete object, and the incarnation that wrote it.
 pub(super) async fn of_complete(
     bucket: &impl Bucket,
     session: &SessionId,
@@ -38,7 +38,8 @@ pub(super) async fn of_complete(
 ) -> ArchiveResult<Option<(NumberedLife, Checksum)>> {
     let key = keys::checksum(session, start);
     let Some(object) = bucket.get(&key).await? else { return Ok(None) };
-    let read = unseal(&object.body).and_then(|it: Document| Ok((it.life.life()?, it.events)));
+    let read = unseal(&object.body)
+        .and_then(|it: Document| Ok((it.incarnation.incarnation()?, it.events)));
     read.map(Some).map_err(|why| ArchiveError::damaged(&key, &why))
 }
 
@@ -52,5 +53,5 @@ pub(super) async fn find(
         return Ok(Some(found));
     }
     let Some(record) = records::read(bucket, session).await? else { return Ok(None) };
-    Ok(record.open.filter(|open| open.start == start.0).map(|open| (record.life, open)))
+    Ok(record.open.filter(|open| open.start == start.0).map(|open| (record.incarnation, open)))
 }

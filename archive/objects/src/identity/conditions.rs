@@ -8,10 +8,10 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::identity;
 use crate::bucket::{Bucket, ConditionForms, Only, Put, Tag, TagForm};
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::{BucketLocation, keys};
+use crate::identity;
 
 /// Writers that compete to create one object.
 const WRITERS: usize = 8;
@@ -39,7 +39,7 @@ struct Note {
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Support {
+pub(crate) struct Support {
     #[serde(flatten)]
     forms: ConditionForms,
     /// Whether exactly one of several writers could create an object.
@@ -64,20 +64,21 @@ enum Verdict {
 }
 
 impl Support {
-    fn is_complete(self) -> bool {
+    /// Whether writers can rely on conditions: exactly one of several creates an object, and only
+    /// one that has read it replaces it.
+    pub(crate) fn is_complete(self) -> bool {
         self.atomic && self.forms.if_absent && self.forms.if_unchanged.is_some()
     }
 }
 
-/// Tells a bucket which forms of conditions its store supports. Returns whether writers can rely on
-/// them: exactly one of several creates an object, and only one that has read it replaces it.
-pub(super) async fn discover(bucket: &impl Bucket) -> ArchiveResult<bool> {
+/// Tells a bucket which forms of conditions its store supports.
+pub(crate) async fn discover(bucket: &impl Bucket) -> ArchiveResult<Support> {
     let support = match bucket.place() {
         Some(place) => noted_or_probed(bucket, place).await?,
         None => probe(bucket).await?,
     };
     bucket.set_condition_forms(support.forms);
-    Ok(support.is_complete())
+    Ok(support)
 }
 
 async fn noted_or_probed(bucket: &impl Bucket, place: &BucketLocation) -> ArchiveResult<Support> {

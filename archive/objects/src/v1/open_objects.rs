@@ -1,5 +1,5 @@
 //! A cache of the objects that sessions are written to now, so that an append needs no read.
-//! Its keys are lives: what it knows of an erased session says nothing about the next one.
+//! Its keys are incarnations: what it knows of an erased session says nothing about the next one.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -41,36 +41,38 @@ pub(crate) struct OpenObjects {
 }
 
 impl OpenObjects {
-    pub(crate) fn get(&mut self, life: &NumberedLife) -> Option<&OpenObject> {
-        if let Some((life, object)) = self.old.remove_entry(life) {
-            self.put(life, object);
+    pub(crate) fn get(&mut self, incarnation: &NumberedLife) -> Option<&OpenObject> {
+        if let Some((incarnation, object)) = self.old.remove_entry(incarnation) {
+            self.put(incarnation, object);
         }
-        self.young.get(life)
+        self.young.get(incarnation)
     }
 
-    pub(crate) fn put(&mut self, life: NumberedLife, object: OpenObject) {
-        if ARCHIVE_OPEN_OBJECTS_MAX / 2 <= self.young.len() && !self.young.contains_key(&life) {
+    pub(crate) fn put(&mut self, incarnation: NumberedLife, object: OpenObject) {
+        if ARCHIVE_OPEN_OBJECTS_MAX / 2 <= self.young.len()
+            && !self.young.contains_key(&incarnation)
+        {
             self.old = std::mem::take(&mut self.young);
         }
-        self.old.remove(&life);
-        self.young.insert(life, object);
+        self.old.remove(&incarnation);
+        self.young.insert(incarnation, object);
     }
 
     /// Records that a session object was written.
-    pub(crate) fn put_row(&mut self, life: &NumberedLife) {
+    pub(crate) fn put_row(&mut self, incarnation: &NumberedLife) {
         if self.rows.len() < ROWS_MAX {
-            self.rows.insert(life.clone());
+            self.rows.insert(incarnation.clone());
         }
     }
 
     /// Whether the session object was written; forgets it.
-    pub(crate) fn take_row(&mut self, life: &NumberedLife) -> bool {
-        self.rows.remove(life)
+    pub(crate) fn take_row(&mut self, incarnation: &NumberedLife) -> bool {
+        self.rows.remove(incarnation)
     }
 
-    pub(crate) fn forget(&mut self, life: &NumberedLife) {
-        self.young.remove(life);
-        self.old.remove(life);
+    pub(crate) fn forget(&mut self, incarnation: &NumberedLife) {
+        self.young.remove(incarnation);
+        self.old.remove(incarnation);
     }
 
     pub(crate) fn forget_all(&mut self) {

@@ -1,4 +1,5 @@
-//! Removes the objects of one life from the layout `v1`, whose names do not tell lives apart.
+//! Removes the objects of one incarnation from the layout `v1`, whose names do not tell
+//! incarnations apart.
 
 use futures_util::future::{try_join, try_join4};
 use model::ending::NumberedLife;
@@ -7,12 +8,12 @@ use model::ids::{Micros, Seq};
 use super::{checksums, listing, records, sessions};
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all, deletion_objects, list_all};
 use crate::error::ArchiveResult;
-use crate::formats::{DeletionMark, Members, SessionDocument, chunk, keys};
+use crate::formats::{DeletionTombstone, Members, SessionDocument, chunk, keys};
 
-pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
-    // A life writes its session's object first. So the objects that are found before that one is
-    // read belong to no later life, even if one begins meanwhile.
-    let (session, folder) = (life.session(), keys::folder(life.session()));
+pub(super) async fn erase(bucket: &impl Bucket, incarnation: &NumberedLife) -> ArchiveResult<()> {
+    // An incarnation writes its session's object first. So the objects that are found before that
+    // one is read belong to no later incarnation, even if one begins meanwhile.
+    let (session, folder) = (incarnation.session(), keys::folder(incarnation.session()));
     let (record, context) = (keys::record(session), keys::context(session));
     let (starts, checksums, has_record, has_context) = try_join4(
         listing::starts(bucket, &folder),
@@ -33,21 +34,24 @@ pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveR
     if holder.is_none() && found.is_empty() {
         return Ok(());
     }
-    if !holder.is_some_and(|holder| holder.is_of(life)) {
-        match deletion_objects::read(bucket, &keys::mark(life, true)).await? {
-            Some(mark) => return erase_beside(bucket, &mark, holder, state.as_ref()).await,
+    if !holder.is_some_and(|holder| holder.is_of(incarnation)) {
+        match deletion_objects::read(bucket, &keys::deletion(incarnation, true)).await? {
+            Some(tombstone) => {
+                return erase_beside(bucket, &tombstone, holder, state.as_ref()).await;
+            }
             None if holder.is_some() => return Ok(()),
-            // Without a mark, the id's next life waits until this one is erased.
+            // Without a tombstone, the id's next incarnation waits until this one is erased.
             None => return delete_all(bucket, &found).await,
         }
     }
-    // A repetition recognizes the life by its documents, so they go last.
+    // A repetition recognizes the incarnation by its documents, so they go last.
     let documents = [state.map(|_| keys::state(session)), first.map(|_| keys::session(session))];
     let last = documents.iter().flatten().map(std::slice::from_ref);
-    let holder = documents.iter().flatten().next_back().expect("one of them names the life");
+    let holder = documents.iter().flatten().next_back().expect("one of them names the incarnation");
     for (step, some) in found.chunks(REQUESTS_AT_ONCE).chain(last).enumerate() {
-        // Another node may have finished meanwhile, and the next life may have these names now.
-        let is_own = |it: SessionDocument| it.is_of(life);
+        // Another node may have finished meanwhile, and the next incarnation may have these names
+        // now.
+        let is_own = |it: SessionDocument| it.is_of(incarnation);
         if 0 < step && !sessions::document(bucket, holder).await?.is_some_and(is_own) {
             break;
         }
@@ -64,31 +68,31 @@ pub(super) async fn erase_folder(bucket: &impl Bucket, folder: &str) -> ArchiveR
     delete_all(bucket, &keys).await
 }
 
-/// Removes what a late writer has left of an erased life, as far as it provably belongs to that
-/// life. `holder` is the id's next life.
+/// Removes what a late writer has left of an erased incarnation, as far as it provably belongs to
+/// that incarnation. `holder` is the id's next incarnation.
 async fn erase_beside(
     bucket: &impl Bucket,
-    mark: &DeletionMark,
+    tombstone: &DeletionTombstone,
     holder: Option<&SessionDocument>,
     state: Option<&SessionDocument>,
 ) -> ArchiveResult<()> {
-    let (life, session) = (&mark.life, mark.life.session());
-    if state.is_some_and(|state| state.is_of(life)) {
+    let (incarnation, session) = (&tombstone.incarnation, tombstone.incarnation.session());
+    if state.is_some_and(|state| state.is_of(incarnation)) {
         bucket.delete(&keys::state(session)).await?;
     }
-    if records::read(bucket, session).await?.is_some_and(|record| record.is_of(life)) {
+    if records::read(bucket, session).await?.is_some_and(|record| record.is_of(incarnation)) {
         bucket.delete(&keys::record(session)).await?;
     }
     // The events of a fork, and of an import of the deleted session, are older than their session.
     let is_younger = |later: &SessionDocument| {
         later
             .row(Seq(0))
-            .is_ok_and(|it| mark.deleted_at < it.created_at && it.forked_from.is_none())
+            .is_ok_and(|it| tombstone.deleted_at < it.created_at && it.forked_from.is_none())
     };
-    if !state.filter(|it| !it.is_of(life)).or(holder).is_none_or(is_younger) {
+    if !state.filter(|it| !it.is_of(incarnation)).or(holder).is_none_or(is_younger) {
         return Ok(());
     }
-    if sessions::context(bucket, session).await?.is_some_and(|it| it.is_of(&life.life)) {
+    if sessions::context(bucket, session).await?.is_some_and(|it| it.is_of(&incarnation.life)) {
         bucket.delete(&keys::context(session)).await?;
     }
     let checked = listing::checksum_starts(bucket, session).await?;
@@ -96,16 +100,16 @@ async fn erase_beside(
         let key = keys::events(session, start);
         if checked.binary_search(&start).is_ok() {
             let writer = checksums::of_complete(bucket, session, start).await?;
-            if writer.is_some_and(|(writer, _)| !mark.is_of(&writer)) {
+            if writer.is_some_and(|(writer, _)| !tombstone.is_of(&writer)) {
                 continue;
             }
         }
         let Some(object) = bucket.get(&key).await? else { continue };
         let lines = chunk::parse(&key, &object.body).unwrap_or_default();
         let at = lines.last().and_then(|line| Members::read(&line.json).ok()?.at().ok());
-        // Without a next life, the events may be those that a deleted fork has inherited.
-        let since = holder.map_or(Micros(0), |_| life.life.created_at);
-        if at.is_some_and(|at| (since..=mark.deleted_at).contains(&at)) {
+        // Without a next incarnation, the events may be those that a deleted fork has inherited.
+        let since = holder.map_or(Micros(0), |_| incarnation.life.created_at);
+        if at.is_some_and(|at| (since..=tombstone.deleted_at).contains(&at)) {
             bucket.delete(&keys::checksum(session, start)).await?;
             bucket.delete(&key).await?;
         }

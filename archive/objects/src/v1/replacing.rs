@@ -11,11 +11,11 @@ use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::chunk::Checksum;
 use crate::formats::{ContextDocument, Line, RecordDocument, Redactions, chunk, keys};
 
-/// The objects of a life in one folder.
+/// The objects of an incarnation in one folder.
 struct Source<'a> {
-    life: &'a NumberedLife,
+    incarnation: &'a NumberedLife,
     folder: String,
-    /// The object that says which life the folder holds.
+    /// The object that says which incarnation the folder holds.
     holder: String,
     has_checksums: bool,
 }
@@ -23,16 +23,16 @@ struct Source<'a> {
 /// Replaces the objects that `wanted` touches, and the state from before it.
 pub(super) async fn replace(
     bucket: &impl Bucket,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     wanted: &Redactions,
 ) -> ArchiveResult<()> {
-    // Without conditional writes, a replacement with fewer marks could overwrite another one.
-    let marks = redaction_objects::of_life(bucket, life).await?;
-    let session = life.session();
+    // Without conditional writes, a replacement with fewer tombstones could overwrite another one.
+    let redactions = redaction_objects::of_incarnation(bucket, incarnation).await?;
+    let session = incarnation.session();
     let (folder, holder) = (keys::folder(session), keys::session(session));
-    let own = Source { life, folder, holder, has_checksums: true };
+    let own = Source { incarnation, folder, holder, has_checksums: true };
     let of_tenant = tenant_layout::find(bucket, session).await?.map(|names| Source {
-        life,
+        incarnation,
         folder: names.folder,
         holder: names.session,
         has_checksums: false,
@@ -41,7 +41,7 @@ pub(super) async fn replace(
     for source in of_tenant.iter().chain([&own]) {
         let starts = listing::starts(bucket, &source.folder).await?;
         for start in starts.into_iter().filter(|it| wanted.touch(*it, keys::object_end(*it))) {
-            match source.replace_object(bucket, start, &marks).await {
+            match source.replace_object(bucket, start, &redactions).await {
                 Ok(()) => {}
                 // The text must leave the other objects all the same.
                 Err(error @ ArchiveError::BadData(_)) => damage = Some(error),
@@ -51,10 +51,10 @@ pub(super) async fn replace(
     }
     let context = |body: &[u8]| {
         let mut context = ContextDocument::parse(body)?;
-        Ok((context.is_of(&life.life) && context.mask(&marks)).then(|| context.json()))
+        Ok((context.is_of(&incarnation.life) && context.mask(&redactions)).then(|| context.json()))
     };
     change(bucket, &keys::context(session), context).await?;
-    change_record(bucket, life, |record| record.mask(&marks)).await?;
+    change_record(bucket, incarnation, |record| record.mask(&redactions)).await?;
     damage.map_or(Ok(()), Err)
 }
 
@@ -63,20 +63,20 @@ impl Source<'_> {
         &self,
         bucket: &impl Bucket,
         start: Seq,
-        marks: &Redactions,
+        redactions: &Redactions,
     ) -> ArchiveResult<()> {
         let key = keys::object(&self.folder, start);
         for _ in 0..TRIES {
             let checksum = self.checksum(bucket, start).await?;
             let Some(object) = bucket.get(&key).await? else { return Ok(()) };
-            // If the life still holds the folder after the read, the object is its own.
+            // If the incarnation still holds the folder after the read, the object is its own.
             let holder = sessions::document(bucket, &self.holder).await?;
-            if !holder.is_some_and(|holder| holder.is_of(self.life)) {
+            if !holder.is_some_and(|holder| holder.is_of(self.incarnation)) {
                 return Ok(());
             }
             let original = chunk::parse(&key, &object.body)?;
             let mut lines = original.clone();
-            if marks.mask(&mut lines) {
+            if redactions.mask(&mut lines) {
                 let (body, only) = (chunk::body(&lines).into(), Only::IfUnchanged(object.tag));
                 if !matches!(put_if(bucket, &key, body, &only).await?, Put::Done(_)) {
                     continue;
@@ -94,9 +94,11 @@ impl Source<'_> {
         if !self.has_checksums {
             return Ok(None);
         }
-        let found = checksums::find(bucket, self.life.session(), start).await?;
-        let life = (&self.life.life, self.life.generation);
-        Ok(found.filter(|(writer, _)| (&writer.life, writer.generation) == life).map(|it| it.1))
+        let found = checksums::find(bucket, self.incarnation.session(), start).await?;
+        let incarnation = (&self.incarnation.life, self.incarnation.generation);
+        Ok(found
+            .filter(|(writer, _)| (&writer.life, writer.generation) == incarnation)
+            .map(|it| it.1))
     }
 
     /// The old checksum would confirm a guess of the text.
@@ -108,9 +110,10 @@ impl Source<'_> {
         lines: &[Line],
     ) -> ArchiveResult<()> {
         let (new, start) = (old.after_redaction(original, lines), Seq(old.start));
-        if new != old && checksums::of_complete(bucket, self.life.session(), start).await?.is_some()
+        if new != old
+            && checksums::of_complete(bucket, self.incarnation.session(), start).await?.is_some()
         {
-            checksums::write(bucket, self.life, new).await?;
+            checksums::write(bucket, self.incarnation, new).await?;
         }
         // The record has a checksum of the object from before the object was complete.
         let renew = |record: &mut RecordDocument| {
@@ -119,21 +122,21 @@ impl Source<'_> {
             record.open = renewed.or(record.open);
             renewed != open
         };
-        change_record(bucket, self.life, renew).await
+        change_record(bucket, self.incarnation, renew).await
     }
 }
 
-/// Changes the record of a life. `work` returns whether it has changed anything.
+/// Changes the record of an incarnation. `work` returns whether it has changed anything.
 async fn change_record(
     bucket: &impl Bucket,
-    life: &NumberedLife,
+    incarnation: &NumberedLife,
     work: impl Fn(&mut RecordDocument) -> bool,
 ) -> ArchiveResult<()> {
     let changed = |body: &[u8]| {
         let mut record = RecordDocument::parse(body)?;
-        Ok((record.is_of(life) && work(&mut record)).then(|| record.json()))
+        Ok((record.is_of(incarnation) && work(&mut record)).then(|| record.json()))
     };
-    change(bucket, &keys::record(life.session()), changed).await
+    change(bucket, &keys::record(incarnation.session()), changed).await
 }
 
 /// Replaces a document, if `changed` returns another text for it.

@@ -7,13 +7,13 @@ use crate::bucket::{Bucket, Only, Put, put_if};
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::{RecordDocument, keys};
 
-/// Stores a record, unless a newer one of its life is there. A damaged record is replaced.
+/// Stores a record, unless a newer one of its incarnation is there. A damaged record is replaced.
 pub(super) async fn write(bucket: &impl Bucket, mut record: RecordDocument) -> ArchiveResult<()> {
-    let key = keys::record(record.life.session());
+    let key = keys::record(record.incarnation.session());
     for _ in 0..TRIES {
         let found = bucket.get(&key).await?;
         let there = found.as_ref().and_then(|object| RecordDocument::parse(&object.body).ok());
-        if let Some(there) = there.filter(|there| there.is_of(&record.life)) {
+        if let Some(there) = there.filter(|there| there.is_of(&record.incarnation)) {
             let last = |record: &RecordDocument| record.open.map(|open| open.last);
             if last(&record) < last(&there) {
                 record.open = there.open;

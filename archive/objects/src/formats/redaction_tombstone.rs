@@ -1,5 +1,5 @@
-//! The marks of redacted events, and what they change in events and states. A mark outlasts every
-//! copy of the text, so that no restore and no late writer brings the text back.
+//! The tombstones of redacted events, and what they change in events and states. A tombstone
+//! outlasts every copy of the text, so that no restore and no late writer brings the text back.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -12,28 +12,28 @@ use model::redaction::Redaction;
 use serde::{Deserialize, Serialize};
 
 use crate::formats::event::{Line, Members};
-use crate::formats::sealed::{LifeMembers, seal, unseal};
+use crate::formats::sealed::{IncarnationMembers, seal, unseal};
 
 /// For how long a node remembers a redaction. A round of the archiver takes minutes at most.
 const MEMORY: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RedactionMark {
+pub struct RedactionTombstone {
     /// An archive does not store its `number`.
-    pub life: NumberedLife,
+    pub incarnation: NumberedLife,
     pub redaction: Redaction,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Document {
     #[serde(flatten)]
-    life: LifeMembers,
+    incarnation: IncarnationMembers,
     from: u64,
     to: u64,
     redacted_at: String,
 }
 
-/// Redactions of one life.
+/// Redactions of one incarnation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Redactions(pub Vec<Redaction>);
 
@@ -42,36 +42,38 @@ pub struct Redactions(pub Vec<Redaction>);
 #[derive(Debug, Default)]
 pub struct RecentRedactions {
     /// With the time of the newest one.
-    lives: BTreeMap<NumberedLife, (Duration, Redactions)>,
+    incarnations: BTreeMap<NumberedLife, (Duration, Redactions)>,
     /// The oldest first.
     order: VecDeque<(Duration, NumberedLife)>,
 }
 
-impl RedactionMark {
+impl RedactionTombstone {
     pub fn json(&self) -> String {
         let Redaction { from, to, at } = self.redaction;
-        let life = LifeMembers::of(&self.life);
-        seal(&Document { life, from: from.0, to: to.0, redacted_at: at.to_string() })
+        let incarnation = IncarnationMembers::of(&self.incarnation);
+        seal(&Document { incarnation, from: from.0, to: to.0, redacted_at: at.to_string() })
     }
 
     /// # Errors
     /// If the document is damaged.
-    pub fn parse(json: &[u8]) -> Result<RedactionMark, String> {
-        let Document { life, from, to, redacted_at } = unseal(json)?;
+    pub fn parse(json: &[u8]) -> Result<RedactionTombstone, String> {
+        let Document { incarnation, from, to, redacted_at } = unseal(json)?;
         let redaction = Redaction { from: Seq(from), to: Seq(to), at: redacted_at.parse()? };
-        Ok(RedactionMark { life: life.life()?, redaction })
+        Ok(RedactionTombstone { incarnation: incarnation.incarnation()?, redaction })
     }
 }
 
 impl Redactions {
     /// The redactions of each session. A deleted session that returns has another generation, and
     /// keeps its redactions.
-    pub fn by_life(marks: impl IntoIterator<Item = RedactionMark>) -> BTreeMap<Life, Redactions> {
-        let mut lives: BTreeMap<Life, Redactions> = BTreeMap::new();
-        for RedactionMark { life, redaction } in marks {
-            lives.entry(life.life).or_default().0.push(redaction);
+    pub fn by_incarnation(
+        tombstones: impl IntoIterator<Item = RedactionTombstone>,
+    ) -> BTreeMap<Life, Redactions> {
+        let mut incarnations: BTreeMap<Life, Redactions> = BTreeMap::new();
+        for RedactionTombstone { incarnation, redaction } in tombstones {
+            incarnations.entry(incarnation.life).or_default().0.push(redaction);
         }
-        lives
+        incarnations
     }
 
     pub fn is_empty(&self) -> bool {
@@ -130,21 +132,21 @@ impl Redactions {
 
 impl RecentRedactions {
     /// `now` is the time since a fixed moment.
-    pub fn add(&mut self, life: &NumberedLife, redaction: Redaction, now: Duration) {
+    pub fn add(&mut self, incarnation: &NumberedLife, redaction: Redaction, now: Duration) {
         while let Some((at, old)) = self.order.pop_front_if(|(at, _)| *at + MEMORY <= now) {
-            if self.lives.get(&old).is_some_and(|(newest, _)| *newest == at) {
-                self.lives.remove(&old);
+            if self.incarnations.get(&old).is_some_and(|(newest, _)| *newest == at) {
+                self.incarnations.remove(&old);
             }
         }
-        let (newest, known) = self.lives.entry(life.clone()).or_default();
+        let (newest, known) = self.incarnations.entry(incarnation.clone()).or_default();
         if !known.0.contains(&redaction) {
             known.0.push(redaction);
             *newest = now;
-            self.order.push_back((now, life.clone()));
+            self.order.push_back((now, incarnation.clone()));
         }
     }
 
-    pub fn of(&self, life: &NumberedLife) -> Redactions {
-        self.lives.get(life).map(|(_, known)| known.clone()).unwrap_or_default()
+    pub fn of(&self, incarnation: &NumberedLife) -> Redactions {
+        self.incarnations.get(incarnation).map(|(_, known)| known.clone()).unwrap_or_default()
     }
 }

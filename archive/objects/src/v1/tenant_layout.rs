@@ -36,12 +36,12 @@ pub(super) async fn find(
     Ok(Some(Names { folder, session: keys::session_of_tenant(&tenant_id, session), index }))
 }
 
-/// Deletes the objects of a life that was restored from this layout. Any client can create a
-/// session with the id of one that was never restored, so the id proves nothing.
-pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
-    let Some(names) = find(bucket, life.session()).await? else { return Ok(()) };
+/// Deletes the objects of an incarnation that was restored from this layout. Any client can create
+/// a session with the id of one that was never restored, so the id proves nothing.
+pub(super) async fn erase(bucket: &impl Bucket, incarnation: &NumberedLife) -> ArchiveResult<()> {
+    let Some(names) = find(bucket, incarnation.session()).await? else { return Ok(()) };
     let is_own = match sessions::document(bucket, &names.session).await? {
-        Some(document) => document.is_of(life),
+        Some(document) => document.is_of(incarnation),
         // An interrupted erasure leaves only the index.
         None => listing::starts(bucket, &names.folder).await?.is_empty(),
     };
