@@ -9,7 +9,7 @@ use std::time::Duration;
 use archive::reconcile::{Host, Memory, Peer, PeerArchive, Report, Start};
 use archive::{ArchivedRestrictions, Archiver};
 use model::api::Reply;
-use model::cluster::{NodeName, PROTOCOL_7};
+use model::cluster::NodeName;
 use model::config::{Adapter, LOST_ARCHIVES, ServeConfig};
 use model::health::Cause;
 use model::ids::{ArchiveId, Micros, ShardId};
@@ -64,8 +64,7 @@ pub(crate) fn recall(data_dir: &DataDir, config: &ServeConfig) -> Memory {
 pub(crate) fn record_stop(config: &ServeConfig, node: &NodeStatus, archiver: &Archiver) {
     *HAS_STOPPED.lock().unwrap_or_else(PoisonError::into_inner) = true;
     let is_alone = node.intent().write(&config.cluster.write) == [config.cluster.own.clone()];
-    // 0.4.0 writes before it raises the counter.
-    if !is_alone || node.protocol() < PROTOCOL_7 {
+    if !is_alone {
         return;
     }
     if let Ok(memory) = load(&config.data_dir) {
