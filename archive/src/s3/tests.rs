@@ -217,6 +217,20 @@ fn the_result_of_an_earlier_release_is_probed_again_and_stays_readable() {
 }
 
 #[test]
+fn a_result_without_the_member_conditional_is_not_probed_again() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    let path = insert_earlier_note(&store, store.url());
+    assert_eq!(write(&open(&store, "events"), "ses", 1), Ok(1));
+    assert_ne!(store.take_requests("/races/"), 0);
+
+    let note = String::from_utf8(store.body(&path).unwrap().to_vec()).unwrap();
+    assert!(note.contains(r#""conditional":true,"#), "{note}");
+    store.insert(&path, &note.replace(r#""conditional":true,"#, ""));
+    assert_eq!(write(&open(&store, "events"), "ses", 2), Ok(2));
+    assert_eq!(store.take_requests("/races/"), 0);
+}
+
+#[test]
 fn a_store_that_refuses_the_new_probe_keeps_its_earlier_result() {
     let store = MemoryStore::start(Rules::PLAIN);
     store.insert("/events/starcite/archive.json", r#"{"format":1,"id":"00000000000000ff"}"#);

@@ -32,9 +32,11 @@ const REPLACED: &[u8] = br#"{"replaced":true}"#;
 struct Note {
     #[serde(flatten)]
     place: BucketLocation,
-    /// The result for releases up to 0.5.0, which send each tag in quotes.
+    /// The result with each tag in quotes, which is all that notes up to 0.5.0 have. It is still
+    /// written, because 0.7.0 ignores a note without it.
+    #[serde(default)]
     conditional: bool,
-    /// `None` in the notes of those releases, which tried no true condition.
+    /// `None` in the notes up to 0.5.0, which tried no true condition.
     support: Option<Support>,
 }
 
