@@ -25,8 +25,6 @@ use crate::store::{Store, WriteOutcome};
 #[derive(Debug, Clone)]
 pub struct NodeDirectory {
     pub holder: Holder,
-    /// Whether the node has no peers.
-    pub is_alone: bool,
     /// Whether the directory is known to be a backup or a copy. A volume snapshot is not.
     pub is_copy: bool,
     /// Whether a server may have archived from the directory, or from its original.
@@ -68,7 +66,6 @@ impl NodeDirectory {
         let rejections = Arc::new(LastRejection::default());
         NodeDirectory {
             holder,
-            is_alone: false,
             is_copy: false,
             has_archived: false,
             rejections,
@@ -94,8 +91,6 @@ pub struct Claim {
     ownership: Ownership,
     /// The open claim, and when the server first read it.
     open: Option<(u64, Option<Duration>)>,
-    /// Whether no server without a seat can be running on the original of this directory.
-    is_unrivalled: bool,
     is_inherited: bool,
 }
 
@@ -167,8 +162,6 @@ impl Claim {
         let (is_own, seat) = (note.cluster == own.cluster, own.seat(&note));
         let is_seated = seat.is_some_and(|seat| seat.holder == own.holder());
         self.is_inherited = note.inherited;
-        self.is_unrivalled |= is_missing || !is_own || seat.is_some();
-        let is_alone = own.directory.is_alone;
         // An operator, or another node of the cluster, has taken the archive from `former`.
         let is_taken =
             |former: u64| former != own.cluster && is_own && !is_missing && seat.is_none();
@@ -182,9 +175,7 @@ impl Claim {
                 None
             }
             (_, Some(seat)) => self.claim_seat(own, note, seat, now),
-            // The original may run 0.3.0, which rejects only claims of the whole archive. In a
-            // cluster the node's peers would reject those too.
-            _ if !is_own || (is_alone && !self.is_unrivalled) => self.claim_archive(own, note, now),
+            _ if !is_own => self.claim_archive(own, note, now),
             _ => Some(self.keep(own, note)),
         }
     }
@@ -208,15 +199,13 @@ impl Claim {
         now: Duration,
     ) -> Option<OwnerNote> {
         let owner = note.cluster;
-        let is_copy = owner == own.cluster || own.directory.is_copy;
         let before = std::mem::replace(&mut self.ownership, Ownership::Claiming { owner });
         match (before, note.claim) {
             (Ownership::Owner, _) => self.ownership = Ownership::Rejected { owner },
             (Ownership::Unknown, 0) => return Some(OwnerNote { claim: own.random, ..note }),
-            (_, 0) if is_copy => self.ownership = Ownership::RejectedCopy { owner },
+            (_, 0) if own.directory.is_copy => self.ownership = Ownership::RejectedCopy { owner },
             (_, 0) => self.ownership = Ownership::Rejected { owner },
             (_, claim) if self.age_of(claim, now) < note.patience() => {}
-            _ if owner == own.cluster => self.is_unrivalled = true,
             // The next check shows whether the takeover or a rejection was written last.
             _ => {
                 let note = note.given_to(own.cluster, Some(own.holder()));

@@ -128,22 +128,17 @@ fn neither_a_peer_nor_a_lost_write_rejects_a_moved_node() {
 }
 
 #[test]
-fn a_single_node_without_seats_rejects_its_copy() {
-    let (archive, mut servers) = (Memory::default().node(), [1, 2].map(|it| Server::of(1, 1, it)));
-    servers.iter_mut().for_each(|server| server.directory.is_alone = true);
-    let [mut owner, mut copy] = servers;
-    // A server of 0.3.0 writes this note at its start, and to reject a claim.
-    let released = || {
-        let note = OwnerNote::parse(br#"{"cluster":"0000000000000001","check_ms":5000}"#).unwrap();
-        let found = done(archive.owner()).unwrap();
-        done(archive.replace_owner(found, note)).unwrap();
-    };
-    released();
-    assert_eq!(copy.check(&archive, &[1]), Claiming { owner: 1 });
-    released();
-    assert_eq!(copy.check(&archive, &[3]), RejectedCopy { owner: 1 });
-    assert_eq!(owner.check(&archive, &[4, 5, 16, 16]), Owner);
+fn a_stored_note_without_seats_gives_the_seat_to_the_first_server() {
+    let archive = Memory::default().node();
+    let stored = OwnerNote::parse(br#"{"cluster":"0000000000000001","check_ms":5000}"#).unwrap();
+    done(archive.replace_owner(None, stored)).unwrap();
+
+    let [mut owner, mut copy] = [1, 2].map(|directory| Server::of(1, 1, directory));
+    assert_eq!(owner.check(&archive, &[1]), Owner);
     assert_eq!(note(&archive).seat(1).unwrap().holder, owner.directory.holder);
+    assert_eq!(copy.check(&archive, &[2]), Claiming { owner: 1 });
+    assert_eq!(owner.check(&archive, &[3]), Owner);
+    assert_eq!(copy.check(&archive, &[4]), RejectedCopy { owner: 1 });
 }
 
 #[test]

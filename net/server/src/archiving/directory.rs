@@ -29,7 +29,6 @@ pub(crate) fn describe(config: &ServeConfig, is_copy: bool, start: &Start) -> No
     let files = |state| Arc::new(ArchiveFiles { directory: config.data_dir.clone(), state });
     NodeDirectory {
         holder: Holder { node: config.cluster.own.tag().0, directory },
-        is_alone: config.cluster.is_alone(),
         is_copy,
         has_archived: is_copy || start.archives().next().is_some(),
         rejections: files("rejected"),
