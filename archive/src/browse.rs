@@ -231,7 +231,7 @@ impl Browser {
     }
 
     /// Makes a cluster the owner, although the present owner may still run.
-    pub fn give_to(&self, cluster: u64, holder: Option<Holder>) -> ArchiveResult<()> {
+    pub fn give_to(&self, cluster: u64, holder: Holder) -> ArchiveResult<()> {
         self.wait(async move |reader| upkeep::give_to(reader, cluster, holder).await)
     }
 

@@ -185,7 +185,7 @@ impl Claim {
         (self.ownership, self.open) = (Ownership::Owner, None);
         let is_quiet = own.is_unchallenged(&note);
         let check_ms = if is_quiet { own.check_ms.max(note.check_ms) } else { own.check_ms };
-        let mut note = note.given_to(own.cluster, Some(own.holder()));
+        let mut note = note.given_to(own.cluster, own.holder());
         if let Some(seat) = own.seat(&note).filter(|seat| seat.claim != 0) {
             note.set_seat(Seat { claim: 0, rejected: seat.claim, ..seat });
         }
@@ -208,7 +208,7 @@ impl Claim {
             (_, claim) if self.age_of(claim, now) < note.patience() => {}
             // The next check shows whether the takeover or a rejection was written last.
             _ => {
-                let note = note.given_to(own.cluster, Some(own.holder()));
+                let note = note.given_to(own.cluster, own.holder());
                 return Some(OwnerNote { check_ms: own.check_ms, ..note });
             }
         }
@@ -240,7 +240,7 @@ impl Claim {
             return Some(note);
         }
         (note.patience() <= self.age_of(seat.claim, now))
-            .then(|| note.given_to(owner, Some(own.holder())))
+            .then(|| note.given_to(owner, own.holder()))
     }
 
     /// For how long the server has seen a claim open.
@@ -274,7 +274,7 @@ impl Claimant<'_> {
 pub async fn give_to(
     store: &impl Store,
     cluster: u64,
-    holder: Option<Holder>,
+    holder: Holder,
 ) -> ArchiveResult<WriteOutcome> {
     let check_ms = u64::try_from(CHECK_MAX.as_millis()).expect("it is some seconds");
     let found = store.owner().await.ok().flatten();

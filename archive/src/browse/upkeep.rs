@@ -57,11 +57,7 @@ pub(super) async fn finish_repacking(reader: &Reader) -> ArchiveResult<Repacking
     reader.store.finish_repacking().await
 }
 
-pub(super) async fn give_to(
-    reader: &Reader,
-    cluster: u64,
-    holder: Option<Holder>,
-) -> ArchiveResult<()> {
+pub(super) async fn give_to(reader: &Reader, cluster: u64, holder: Holder) -> ArchiveResult<()> {
     reader.store.discover_conditions().await?;
     for failed in 1..=8 {
         if ownership::give_to(&*reader.store, cluster, holder).await? == WriteOutcome::Written {

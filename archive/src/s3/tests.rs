@@ -270,7 +270,11 @@ fn commands_send_conditions_in_the_form_of_the_store() {
         store.insert("/events/starcite/archive.json", r#"{"format":1,"id":"00000000000000ff"}"#);
         let browser = || Browser::new(&settings(&store, "events")).unwrap();
         for cluster in [1, 2] {
-            assert_eq!(browser().give_to(cluster, None), Ok(()), "{conditions:?}");
+            assert_eq!(
+                browser().give_to(cluster, Holder { node: 1, directory: 1 }),
+                Ok(()),
+                "{conditions:?}"
+            );
         }
 
         let mixed = r#"{"format":2,"archive_id":"00000000000000ff","layout":"mixed"}"#;

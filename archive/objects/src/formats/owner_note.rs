@@ -101,18 +101,17 @@ impl OwnerNote {
         self.seats.truncate(SEATS_MAX);
     }
 
-    /// The note after a takeover. `holder` is `None` for an older server that names none.
-    pub(crate) fn given_to(mut self, cluster: u64, holder: Option<Holder>) -> OwnerNote {
+    /// The note after a takeover.
+    pub(crate) fn given_to(mut self, cluster: u64, holder: Holder) -> OwnerNote {
         if self.cluster != cluster {
-            (self.cluster, self.claim) = (cluster, 0);
-            self.inherited |= holder.is_some();
+            self.cluster = cluster;
+            self.claim = 0;
+            self.inherited = true;
             self.seats.clear();
         }
-        if let Some(holder) = holder {
-            let former = self.seat(holder.node).map_or(0, |seat| seat.holder.directory);
-            if former != holder.directory {
-                self.set_seat(Seat { holder, former, claim: 0, rejected: 0 });
-            }
+        let former = self.seat(holder.node).map_or(0, |seat| seat.holder.directory);
+        if former != holder.directory {
+            self.set_seat(Seat { holder, former, claim: 0, rejected: 0 });
         }
         self
     }

@@ -70,7 +70,7 @@ fn a_running_owner_rejects_a_claim_until_an_operator_decides() {
     assert_eq!(owner.check(&archive, &[5]), Owner);
     assert_eq!(drill.check(&archive, &[6, 60, 600]), Rejected { owner: 1 });
     assert_eq!(note(&archive), untouched);
-    assert_eq!(done(give_to(&archive, 2, None)), Ok(WriteOutcome::Written));
+    assert_eq!(done(give_to(&archive, 2, drill.directory.holder)), Ok(WriteOutcome::Written));
     assert_eq!(drill.check(&archive, &[601]), Owner);
     assert_eq!(owner.check(&archive, &[602]), Rejected { owner: 2 });
 }
@@ -97,7 +97,7 @@ fn a_rejected_copy_waits_for_an_operator_also_after_a_restart() {
     let untouched = note(&archive);
     assert_eq!(copy.restart().check(&archive, &[4, 5, 60, 61]), RejectedCopy { owner: 1 });
     assert_eq!(note(&archive), untouched);
-    assert_eq!(done(give_to(&archive, 1, Some(copy.directory.holder))), Ok(WriteOutcome::Written));
+    assert_eq!(done(give_to(&archive, 1, copy.directory.holder)), Ok(WriteOutcome::Written));
     assert_eq!(copy.check(&archive, &[62]), Owner);
     assert!(!copy.directory.rejections.contains(ArchiveId(1)));
 }
@@ -145,8 +145,14 @@ fn a_stored_note_without_seats_gives_the_seat_to_the_first_server() {
 fn a_node_that_has_missed_a_switch_of_the_layout_sees_the_new_owner() {
     let bucket = Memory::default();
     let (late, other) = (bucket.node(), bucket.node());
-    assert_eq!(done(give_to(&late, 1, None)), Ok(WriteOutcome::Written));
+    assert_eq!(
+        done(give_to(&late, 1, Holder { node: 1, directory: 1 })),
+        Ok(WriteOutcome::Written)
+    );
     done(other.switch_to_packed()).unwrap();
-    assert_eq!(done(give_to(&other, 2, None)), Ok(WriteOutcome::Written));
+    assert_eq!(
+        done(give_to(&other, 2, Holder { node: 1, directory: 2 })),
+        Ok(WriteOutcome::Written)
+    );
     assert_eq!(note(&late).cluster, 2);
 }

@@ -56,7 +56,8 @@ pub(crate) fn prolong_next_claim(owner: &Server, settings: &[(&str, &str)]) {
     let cluster = u64::from_str_radix(status()["cluster"].as_str().unwrap(), 16).unwrap();
     let pairs = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     let browser = Browser::new(&ArchiveSettings::read(&pairs.collect()).unwrap()).unwrap();
-    browser.give_to(cluster, None).unwrap();
+    let holder = serde_json::from_value(status()["holder"].take()).unwrap();
+    browser.give_to(cluster, holder).unwrap();
 }
 
 /// The beginning of the text in an event of [`fill`]. A pack stores each string in one piece.

@@ -20,7 +20,7 @@ pub(crate) struct ServerArchive {
     /// The ids of the archive's owner and of the server's cluster, in hexadecimal.
     pub(crate) owner: Option<String>,
     pub(crate) cluster: Option<String>,
-    pub(crate) holder: Option<Holder>,
+    pub(crate) holder: Holder,
 }
 
 impl ServerArchive {
