@@ -195,7 +195,8 @@ impl Store for AnyStore {
         remains() -> Remains;
         create_identity(proven: Option<ArchiveId>) -> ();
         write(incarnation: &NumberedLife, row: &SessionRow, lines: &[Line]) -> Stored;
-        write_session(incarnation: &NumberedLife, row: &SessionRow, context: Option<&ContextState>) -> ();
+        write_session(incarnation: &NumberedLife, row: &SessionRow, context: Option<&ContextState>)
+            -> ();
         write_record(record: &RecordDocument) -> ();
         read(incarnation: &NumberedLife, stored: Option<Point>, first: Seq, last: Seq) -> Vec<Line>;
         split_read(incarnation: &NumberedLife, stored: Option<Point>, seqs: RangeInclusive<Seq>)

@@ -10,7 +10,7 @@
 //! | the checksum of a complete event object | `checksums/v1/<session>/<first seq>.json` |
 //! | a deletion tombstone | `deletions/v1/<session>/<incarnation>[-kept].json` |
 //! | a redaction tombstone | `redactions/v1/<session>/<incarnation>-<from>-<to>-<time>.json` |
-//! | a session's object in the layout `packed` | `events/v2/<session>/<incarnation>-....ndjson.zst` |
+//! | a session's `packed` object | `events/v2/<session>/<incarnation>-....ndjson.zst` |
 //! | a pack | `packs/v2/<time>-<hash>.ndjson.zst` |
 //! | the archive's id and layout | `archive.json` |
 //! | the owner, in the layout `v1` | `owner.json` |

@@ -167,7 +167,8 @@ impl<H: Host> Reconciler<'_, H> {
         error: &str,
     ) -> ReconcileResult<()> {
         if self.serves(archive, incarnation).await? {
-            tracing::error!(session = %incarnation.session(), error, "cannot reconcile this session");
+            let session = incarnation.session();
+            tracing::error!(%session, error, "cannot reconcile this session");
             self.host.board().differs(incarnation);
         }
         Ok(())
