@@ -20,7 +20,8 @@ use services::{Conditions, Fault, FaultyGateway, Lists, MemoryStore, Rate, Rules
 use super::S3Bucket;
 use crate::retry::User;
 use crate::{
-    ArchiveError, ArchiveResult, Archiver, Browser, Holder, Line, NodeDirectory, Worker, Writer,
+    ArchiveError, ArchiveResult, Archiver, Browser, Conflict, Holder, Line, NodeDirectory, Worker,
+    Writer,
 };
 
 /// An archiver that has just started.
@@ -64,8 +65,9 @@ fn write(archiver: &Archiver, session: &str, last: u64) -> Result<u64, String> {
         Line::of_event(Seq(seq), Bytes::from(json))
     };
     let lines: Vec<Line> = (1..=last).map(event).collect();
-    let life = NumberedLife::of(&row, 0);
-    let written = perform(archiver, async move |it| it.write_events(&life, &row, &lines).await);
+    let incarnation = NumberedLife::of(&row, 0);
+    let written =
+        perform(archiver, async move |it| it.write_events(&incarnation, &row, &lines).await);
     written.map(|(_, last)| last.0).map_err(|error| error.to_string())
 }
 
@@ -105,7 +107,8 @@ fn stores_with_rules_of_their_own_get_all_events() {
                 "{name}"
             );
             let status = archiver.status();
-            assert_eq!((status.conditional, status.error), (Some(conditional), None), "{name}");
+            let found = status.capabilities.map(|it| it.has_conditional_writes);
+            assert_eq!((found, status.error), (Some(conditional), None), "{name}");
         })
     });
     tries.into_iter().for_each(|tried| tried.join().unwrap());
@@ -214,6 +217,20 @@ fn the_result_of_an_earlier_release_is_probed_again_and_stays_readable() {
 }
 
 #[test]
+fn a_result_without_the_member_conditional_is_not_probed_again() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    let path = insert_earlier_note(&store, store.url());
+    assert_eq!(write(&open(&store, "events"), "ses", 1), Ok(1));
+    assert_ne!(store.take_requests("/races/"), 0);
+
+    let note = String::from_utf8(store.body(&path).unwrap().to_vec()).unwrap();
+    assert!(note.contains(r#""conditional":true,"#), "{note}");
+    store.insert(&path, &note.replace(r#""conditional":true,"#, ""));
+    assert_eq!(write(&open(&store, "events"), "ses", 2), Ok(2));
+    assert_eq!(store.take_requests("/races/"), 0);
+}
+
+#[test]
 fn a_store_that_refuses_the_new_probe_keeps_its_earlier_result() {
     let store = MemoryStore::start(Rules::PLAIN);
     store.insert("/events/starcite/archive.json", r#"{"format":1,"id":"00000000000000ff"}"#);
@@ -221,7 +238,7 @@ fn a_store_that_refuses_the_new_probe_keeps_its_earlier_result() {
     store.deny_method(Some("PUT"));
     let archiver = open(&store, "events");
     let identity = perform(&archiver, async |it| it.store().identify(None).await).unwrap();
-    assert_eq!((identity.id.0, identity.conditional), (0xff, true));
+    assert_eq!((identity.id.0, identity.capabilities.has_conditional_writes), (0xff, true));
 }
 
 #[test]
@@ -237,8 +254,9 @@ fn a_store_that_is_too_full_for_the_new_probe_serves_reads() {
     bucket.endpoint = Some(gateway.url().into());
     let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
     let archiver = Archiver::start(&settings, 1, directory).unwrap();
-    let life = NumberedLife::of(&row("ses"), 0);
-    let read = async move |it: &Worker| it.read(None, (&life, None), Seq(1)..=Seq(3), None).await;
+    let incarnation = NumberedLife::of(&row("ses"), 0);
+    let read =
+        async move |it: &Worker| it.read(None, (&incarnation, None), Seq(1)..=Seq(3), None).await;
 
     assert_eq!(perform(&archiver, read).map(|events| events.len()), Ok(3));
     assert!(gateway.faults_left() < 1_000, "the probe has met the full store");
@@ -252,7 +270,11 @@ fn commands_send_conditions_in_the_form_of_the_store() {
         store.insert("/events/starcite/archive.json", r#"{"format":1,"id":"00000000000000ff"}"#);
         let browser = || Browser::new(&settings(&store, "events")).unwrap();
         for cluster in [1, 2] {
-            assert_eq!(browser().give_to(cluster, None), Ok(()), "{conditions:?}");
+            assert_eq!(
+                browser().give_to(cluster, Holder { node: 1, directory: 1 }),
+                Ok(()),
+                "{conditions:?}"
+            );
         }
 
         let mixed = r#"{"format":2,"archive_id":"00000000000000ff","layout":"mixed"}"#;
@@ -283,14 +305,14 @@ fn a_throttled_object_delays_no_other() {
 }
 
 fn put_session(archiver: &Archiver, row: SessionRow) -> ArchiveResult<()> {
-    let life = NumberedLife::of(&row, 0);
-    perform(archiver, async move |it| it.write_session(&life, &row, None).await)
+    let incarnation = NumberedLife::of(&row, 0);
+    perform(archiver, async move |it| it.write_session(&incarnation, &row, None).await)
 }
 
 fn erase(archiver: &Archiver, row: &SessionRow) {
-    let (life, archive) = (NumberedLife::of(row, 0), archiver.status().id.unwrap());
+    let (incarnation, archive) = (NumberedLife::of(row, 0), archiver.status().id.unwrap());
     let what = EraseStep::All { archive, deleted_at: None, waited_micros: 0 };
-    assert_eq!(perform(archiver, async move |it| it.erase_step(&life, &what).await), Ok(()));
+    assert_eq!(perform(archiver, async move |it| it.erase_step(&incarnation, &what).await), Ok(()));
 }
 
 #[test]
@@ -315,17 +337,18 @@ fn every_list_continues_after_an_empty_page() {
 #[test]
 fn a_list_that_cannot_continue_fails() {
     let store = MemoryStore::start(Rules { lists: Lists::Stuck, ..Rules::PLAIN });
-    let error = Browser::new(&settings(&store, "events")).unwrap().sessions(None).unwrap_err();
+    let error =
+        Browser::new(&settings(&store, "events")).unwrap().sessions(None).unwrap_err().to_string();
     assert!(error.contains("no new continuation token"), "{error}");
 }
 
 #[test]
-fn another_life_is_not_overwritten_where_conditions_are_ignored() {
+fn another_incarnation_is_not_overwritten_where_conditions_are_ignored() {
     let store = MemoryStore::start(Rules { conditions: Conditions::Ignored, ..Rules::PLAIN });
     let archiver = open(&store, "events");
     assert_eq!(put_session(&archiver, row("a")), Ok(()));
     let other = SessionRow { created_at: Micros(6), updated_at: Micros(6), ..row("a") };
-    assert_eq!(put_session(&archiver, other), Err(ArchiveError::Conflict(Seq(0))));
+    assert_eq!(put_session(&archiver, other), Err(ArchiveError::Conflict(Conflict::Incarnation)));
     let browser = Browser::new(&settings(&store, "events")).unwrap();
     assert_eq!(browser.session(&row("a").id), Ok(Some(row("a"))));
 }

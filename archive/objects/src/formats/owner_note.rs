@@ -77,14 +77,14 @@ impl OwnerNote {
         self.seats.iter().find(|seat| seat.holder.node == node).copied()
     }
 
-    pub fn refused_lives(&self) -> impl Iterator<Item = Life> {
+    pub fn refused_incarnations(&self) -> impl Iterator<Item = Life> {
         self.refused.iter().filter_map(|(id, at)| {
             Some(Life { session: SessionId::new(id.as_str())?, created_at: Micros(*at) })
         })
     }
 
-    pub fn set_refused(&mut self, life: &Life, is_refused: bool) {
-        let entry = (life.session.as_str().to_owned(), life.created_at.0);
+    pub fn set_refused(&mut self, incarnation: &Life, is_refused: bool) {
+        let entry = (incarnation.session.as_str().to_owned(), incarnation.created_at.0);
         if !is_refused {
             self.refused.retain(|known| *known != entry);
         } else if !self.refused.contains(&entry) {
@@ -101,18 +101,17 @@ impl OwnerNote {
         self.seats.truncate(SEATS_MAX);
     }
 
-    /// The note after a takeover. `holder` is `None` for an older server that names none.
-    pub(crate) fn given_to(mut self, cluster: u64, holder: Option<Holder>) -> OwnerNote {
+    /// The note after a takeover.
+    pub(crate) fn given_to(mut self, cluster: u64, holder: Holder) -> OwnerNote {
         if self.cluster != cluster {
-            (self.cluster, self.claim) = (cluster, 0);
-            self.inherited |= holder.is_some();
+            self.cluster = cluster;
+            self.claim = 0;
+            self.inherited = true;
             self.seats.clear();
         }
-        if let Some(holder) = holder {
-            let former = self.seat(holder.node).map_or(0, |seat| seat.holder.directory);
-            if former != holder.directory {
-                self.set_seat(Seat { holder, former, claim: 0, rejected: 0 });
-            }
+        let former = self.seat(holder.node).map_or(0, |seat| seat.holder.directory);
+        if former != holder.directory {
+            self.set_seat(Seat { holder, former, claim: 0, rejected: 0 });
         }
         self
     }

@@ -9,7 +9,7 @@ use crate::Objects;
 use crate::formats::OwnerNote;
 use crate::ownership::Ownership::{self, Claiming, Owner, Rejected, RejectedCopy};
 use crate::ownership::{Claim, Claimant, Holder, NodeDirectory, amend, give_to};
-use crate::store::Store;
+use crate::store::{Store, WriteOutcome};
 
 type Archive = Objects<Memory>;
 
@@ -70,7 +70,7 @@ fn a_running_owner_rejects_a_claim_until_an_operator_decides() {
     assert_eq!(owner.check(&archive, &[5]), Owner);
     assert_eq!(drill.check(&archive, &[6, 60, 600]), Rejected { owner: 1 });
     assert_eq!(note(&archive), untouched);
-    assert_eq!(done(give_to(&archive, 2, None)), Ok(true));
+    assert_eq!(done(give_to(&archive, 2, drill.directory.holder)), Ok(WriteOutcome::Written));
     assert_eq!(drill.check(&archive, &[601]), Owner);
     assert_eq!(owner.check(&archive, &[602]), Rejected { owner: 2 });
 }
@@ -97,7 +97,7 @@ fn a_rejected_copy_waits_for_an_operator_also_after_a_restart() {
     let untouched = note(&archive);
     assert_eq!(copy.restart().check(&archive, &[4, 5, 60, 61]), RejectedCopy { owner: 1 });
     assert_eq!(note(&archive), untouched);
-    assert_eq!(done(give_to(&archive, 1, Some(copy.directory.holder))), Ok(true));
+    assert_eq!(done(give_to(&archive, 1, copy.directory.holder)), Ok(WriteOutcome::Written));
     assert_eq!(copy.check(&archive, &[62]), Owner);
     assert!(!copy.directory.rejections.contains(ArchiveId(1)));
 }
@@ -128,30 +128,31 @@ fn neither_a_peer_nor_a_lost_write_rejects_a_moved_node() {
 }
 
 #[test]
-fn a_single_node_without_seats_rejects_its_copy() {
-    let (archive, mut servers) = (Memory::default().node(), [1, 2].map(|it| Server::of(1, 1, it)));
-    servers.iter_mut().for_each(|server| server.directory.is_alone = true);
-    let [mut owner, mut copy] = servers;
-    // A server of 0.3.0 writes this note at its start, and to reject a claim.
-    let released = || {
-        let note = OwnerNote::parse(br#"{"cluster":"0000000000000001","check_ms":5000}"#).unwrap();
-        let found = done(archive.owner()).unwrap();
-        done(archive.replace_owner(found, note)).unwrap();
-    };
-    released();
-    assert_eq!(copy.check(&archive, &[1]), Claiming { owner: 1 });
-    released();
-    assert_eq!(copy.check(&archive, &[3]), RejectedCopy { owner: 1 });
-    assert_eq!(owner.check(&archive, &[4, 5, 16, 16]), Owner);
+fn a_stored_note_without_seats_gives_the_seat_to_the_first_server() {
+    let archive = Memory::default().node();
+    let stored = OwnerNote::parse(br#"{"cluster":"0000000000000001","check_ms":5000}"#).unwrap();
+    done(archive.replace_owner(None, stored)).unwrap();
+
+    let [mut owner, mut copy] = [1, 2].map(|directory| Server::of(1, 1, directory));
+    assert_eq!(owner.check(&archive, &[1]), Owner);
     assert_eq!(note(&archive).seat(1).unwrap().holder, owner.directory.holder);
+    assert_eq!(copy.check(&archive, &[2]), Claiming { owner: 1 });
+    assert_eq!(owner.check(&archive, &[3]), Owner);
+    assert_eq!(copy.check(&archive, &[4]), RejectedCopy { owner: 1 });
 }
 
 #[test]
 fn a_node_that_has_missed_a_switch_of_the_layout_sees_the_new_owner() {
     let bucket = Memory::default();
     let (late, other) = (bucket.node(), bucket.node());
-    assert_eq!(done(give_to(&late, 1, None)), Ok(true));
+    assert_eq!(
+        done(give_to(&late, 1, Holder { node: 1, directory: 1 })),
+        Ok(WriteOutcome::Written)
+    );
     done(other.switch_to_packed()).unwrap();
-    assert_eq!(done(give_to(&other, 2, None)), Ok(true));
+    assert_eq!(
+        done(give_to(&other, 2, Holder { node: 1, directory: 2 })),
+        Ok(WriteOutcome::Written)
+    );
     assert_eq!(note(&late).cluster, 2);
 }
