@@ -8,8 +8,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use model::config::{Authorities, DatabaseTls, TlsMode, TlsVersions};
 use aws_lc_rs::digest;
+use model::config::{Authorities, DatabaseTls, TlsMode, TlsVersions};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};

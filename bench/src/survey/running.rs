@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use model::metric::Metric;
 use aws_lc_rs::rand::{SystemRandom, generate};
+use model::metric::Metric;
 
 use crate::client::blocking::Client;
 use crate::leftovers;

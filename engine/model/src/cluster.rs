@@ -7,8 +7,6 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{GroupId, hash};
 
-/// The peer protocol since 0.5.0.
-pub const PROTOCOL_7: u16 = 7;
 /// The oldest and the newest peer protocol that this program speaks.
 pub const PEER_PROTOCOLS: (u16, u16) = (7, 7);
 

@@ -4,8 +4,8 @@
 //!
 //! BLAKE3 takes eight instructions for each byte of a short frame. So the seal of a [`Kind::Turn`]
 //! is the tag that AES-256-GCM gives its content. That key serves one direction of one connection,
-//! and the nonce has the frame's number, so no nonce is used twice. The content is encrypted in a
-//! copy, because ring takes five times as long for associated data.
+//! and the nonce has the frame's number, so no nonce is used twice. The protocol defines the tag
+//! over the ciphertext, so the content is encrypted in a copy.
 //!
 //! Nothing is encrypted here: an attacker who can read the network between nodes can read events,
 //! unless TLS is configured. An attacker who can write to it can break connections, and nothing
@@ -13,9 +13,9 @@
 
 use std::fmt;
 
+use aws_lc_rs::aead::{self, AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, UnboundKey};
 use blake3::{Hash, Hasher};
 use model::config::Secret;
-use aws_lc_rs::aead::{self, AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, UnboundKey};
 
 use super::frame::{Kind, Label};
 

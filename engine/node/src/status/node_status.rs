@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use metrics::gauge;
-use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS};
+use model::cluster::{DataNode, NameTag};
 use model::ids::{self, GroupId, Placement, Seq, SessionId, ShardId};
 use model::intent::Intent;
 use model::metric::Metric;
@@ -519,11 +519,6 @@ impl NodeStatus {
             // shards do not know them yet.
             self.revision.fetch_add(1, Ordering::Release);
         }
-    }
-
-    /// The peer protocol that all nodes of the cluster speak.
-    pub fn protocol(&self) -> u16 {
-        PEER_PROTOCOLS.0
     }
 
     /// Whether the known commands were complete once, and no node has reported newer ones.

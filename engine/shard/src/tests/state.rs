@@ -11,6 +11,7 @@ pub(super) mod forks;
 mod group_lists;
 mod packed_marks;
 pub(crate) mod records;
+mod released_commands;
 pub(crate) mod restore;
 pub(crate) mod runs;
 mod session_budget;

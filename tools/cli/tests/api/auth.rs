@@ -13,9 +13,9 @@ mod tenants;
 use std::time::Duration;
 use std::{fs, thread};
 
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
 use crate::harness::SHORT_TIMER;

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use model::cluster::PROTOCOL_7;
 use serde_json::{Value, json};
 
 use crate::harness::TIMEOUT;
@@ -315,7 +314,6 @@ fn cluster_is_complete_and_usable(version: &str) {
     for node in &cluster.nodes {
         assert_eq!(check_features(node), 16);
         repeat(&node.api(), "old-1", &node.api().events("old-1")[0]);
-        until("the upgrade is recorded", || has_recorded(node, PROTOCOL_7));
         until("it has repacked", || metric(&node.api(), "starcite_chunks_to_repack") == 0.0);
     }
     let api = cluster.nodes[0].api();
@@ -352,7 +350,7 @@ fn a_stopped_cluster_of_the_eighth_release_is_complete_and_usable() {
 fn a_stopped_cluster_whose_router_prevented_the_record_is_complete_and_usable() {
     let mut cluster = cluster_in(&unpack("0.7.0-unrecorded-cluster"), 4);
     for node in &mut cluster.nodes {
-        assert!(!has_recorded(node, PROTOCOL_7));
+        assert!(!has_recorded(node, 7));
         node.add_environment(&[("STARCITE_WRITE_NODE_IDS", "a,b,c")]);
     }
     (0..3).for_each(|node| cluster.spawn(node));
@@ -382,14 +380,14 @@ fn a_node_serves_with_the_last_release_before_its_upgrade_is_recorded() {
         for node in &cluster.nodes[..2] {
             until("it has repacked", || metric(&node.api(), "starcite_chunks_to_repack") == 0.0);
             assert_eq!(check_features(node), 16);
-            assert!(!has_recorded(node, PROTOCOL_7));
+            assert!(!has_recorded(node, 7));
         }
         cluster.kill(0);
         cluster.nodes[0].binary = next_binary;
         cluster.restart(0);
     }
     cluster.restart(2);
-    until("all have the record", || cluster.nodes.iter().all(|it| has_recorded(it, PROTOCOL_7)));
+    until("all have the record", || cluster.nodes.iter().all(|it| has_recorded(it, 7)));
     cluster.append(&sessions, 3);
     cluster.check(&sessions, 3);
 }

@@ -81,7 +81,7 @@ fn worker(
     let settings =
         WorkerSettings { wants_packed, check_pause, identity_age_max: check_pause, read_cache };
     let directory = NodeDirectory::in_memory(holder);
-    let board = Arc::new(StatusBoard::new("s3", "simulated".to_owned(), CLUSTER, directory));
+    let board = Arc::new(StatusBoard::new("simulated".to_owned(), CLUSTER, directory));
     let new_layout = if wants_packed { ArchiveLayout::Packed } else { ArchiveLayout::V1 };
     let store = Objects::new(way.clone(), 4).with_new_layout(new_layout);
     (Worker::new(store, way.clone(), settings, Arc::clone(&board), threads), board)

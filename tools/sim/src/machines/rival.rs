@@ -15,10 +15,10 @@ use objects::Objects;
 use objects::erasure::deletion_steps;
 use objects::formats::{Line, SessionDocument};
 use objects::ownership::{self, Claim, Claimant, Holder, NodeDirectory, Ownership};
-use objects::packed::catalog::{Catalog, Marked};
+use objects::packed::catalog::{Catalog, Tombstones};
 use objects::packed::folder;
-use objects::packed::part::{LifePart, SessionState};
-use objects::store::{ArchiveError, ArchiveResult, Identity, Layout, Store};
+use objects::packed::part::{Part, SessionState};
+use objects::store::{ArchiveError, ArchiveResult, Browse, Identity, Layout, Store, WriteOutcome};
 
 use crate::base::count::{Counters, Reached};
 use crate::base::dice::{Concern, Dice};
@@ -115,16 +115,12 @@ impl Rival {
                 rejected = matches!(ownership, Ownership::RejectedCopy { .. }).then_some(copy);
                 has_had_seat |= rejected.is_none();
             } else {
+                let holder = Holder { node: 1, directory: 1 };
                 let is_forced = self.dice.permille(200);
                 if is_forced {
-                    self.give_to(RIVAL, None).await;
+                    self.give_to(RIVAL, holder).await;
                 }
-                self.serve(
-                    RIVAL,
-                    &NodeDirectory::in_memory(Holder { node: 1, directory: 1 }),
-                    is_forced,
-                )
-                .await;
+                self.serve(RIVAL, &NodeDirectory::in_memory(holder), is_forced).await;
             }
             self.contest.lease.set((0, 0));
             self.return_archive(has_had_seat).await;
@@ -169,7 +165,7 @@ impl Rival {
             let grace = if is_forced { LEASE + LEASE / 10 } else { 0 };
             let from = *since.get_or_insert(contest.now.get() + grace);
             // Without conditional writes, a late write can return the archive to the former owner.
-            if identity.conditional {
+            if identity.capabilities.has_conditional_writes {
                 contest.lease.set((from, began + LEASE));
             }
             if owned == 1 && cluster == CLUSTER {
@@ -183,20 +179,24 @@ impl Rival {
                 }
             }
         }
-        (claim.unwrap_or_default().ownership(), known.is_some_and(|it| it.conditional))
+        (
+            claim.unwrap_or_default().ownership(),
+            known.is_some_and(|it| it.capabilities.has_conditional_writes),
+        )
     }
 
     async fn return_archive(&self, with_seat: bool) {
-        let holder = self.contest.original.get().filter(|_| with_seat);
+        let Some(holder) = self.contest.original.get() else { return };
         let Ok(Some(note)) = self.objects.owner().await else { return };
-        let is_seated = holder.is_none_or(|own| note.seats.iter().any(|seat| seat.holder == own));
+        let is_seated = !with_seat || note.seats.iter().any(|seat| seat.holder == holder);
         if note.cluster != CLUSTER || !is_seated {
             self.give_to(CLUSTER, holder).await;
         }
     }
 
-    async fn give_to(&self, cluster: u64, holder: Option<Holder>) {
-        while ownership::give_to(&self.objects, cluster, holder).await != Ok(true) {
+    async fn give_to(&self, cluster: u64, holder: Holder) {
+        while ownership::give_to(&self.objects, cluster, holder).await != Ok(WriteOutcome::Written)
+        {
             self.desk.rest(50 * MILLI).await;
         }
     }
@@ -205,7 +205,7 @@ impl Rival {
     /// it meanwhile, and the final audit finds any harm to the cluster's session.
     async fn reuse_id(&self, identity: Identity) -> ArchiveResult<()> {
         let (bucket, marked, catalog) =
-            (self.objects.bucket(), Marked::default(), Catalog::default());
+            (self.objects.bucket(), Tombstones::default(), Catalog::default());
         let restore = async || catalog.session(bucket, &marked, &self.session).await;
         let document = match identity.layout {
             Layout::V1 => self.objects.session(&self.session).await?,
@@ -223,7 +223,8 @@ impl Rival {
             let document = SessionDocument::of(&row, 0);
             let state = SessionState { document, context: None, record: None, updated_at: at };
             let (life, base, lines) = (life.clone(), Point::default(), Vec::new());
-            let part = LifePart { life, state, captured_at: at, base, lines, marks: None };
+            let part =
+                Part { incarnation: life, state, captured_at: at, base, lines, tombstones: None };
             if folder::put(bucket, &part.encode()).await.is_ok() {
                 assert!(restore().await.is_err(), "a restore chooses one of two sessions");
             }
@@ -238,7 +239,7 @@ impl Rival {
 
     /// Writes an object with an event that the cluster never had.
     async fn diverge(&self) -> ArchiveResult<()> {
-        let (bucket, marked) = (self.objects.bucket(), Marked::default());
+        let (bucket, marked) = (self.objects.bucket(), Tombstones::default());
         let found = Catalog::default().session(bucket, &marked, &self.session).await?;
         let Some(history) = found else { return Ok(()) };
         let (base, seq) = (history.stored, history.stored.seq.next());
@@ -247,7 +248,14 @@ impl Rival {
         );
         let (lines, captured_at) = (vec![Line::of_event(seq, json.into())], self.desk.now().1);
         let state = SessionState { record: None, ..history.state };
-        let part = LifePart { life: history.life, state, captured_at, base, lines, marks: None };
+        let part = Part {
+            incarnation: history.incarnation,
+            state,
+            captured_at,
+            base,
+            lines,
+            tombstones: None,
+        };
         self.contest.diverged.set(Some(seq));
         folder::put(bucket, &part.encode()).await
     }

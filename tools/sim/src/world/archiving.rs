@@ -17,7 +17,7 @@ use objects::Objects;
 use objects::archiver::reconcile::Peer;
 use objects::formats::{chunk, keys};
 use objects::ownership::Holder;
-use objects::packed::catalog::{Catalog, Marked};
+use objects::packed::catalog::{Catalog, Tombstones};
 use objects::store::{ArchiveError, Layout, Store};
 use shard::effect::{DiskOp, Input, Ticket, ToShard};
 
@@ -311,7 +311,7 @@ impl World {
         let mut events = Vec::new();
         let read = async {
             catalog.refresh(&bucket).await?;
-            let marked = Marked::read(&bucket, Some(id)).await?;
+            let marked = Tombstones::read(&bucket, Some(id)).await?;
             let Some(history) = catalog.session(&bucket, &marked, id).await? else { return Ok(()) };
             while (events.len() as u64) < history.last().0 {
                 let next = Seq(events.len() as u64 + 1);

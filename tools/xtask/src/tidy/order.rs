@@ -62,9 +62,9 @@ const ORDERS: &[(&str, Layers)] = &[
         &[
             &["error", "locked"],
             &["formats"],
-            &["bucket"],
-            &["packed"],
-            &["store"],
+            &["bucket", "store"],
+            &["identity"],
+            &["packed", "v1"],
             &["erasure", "objects", "ownership"],
             &["archiver"],
         ],

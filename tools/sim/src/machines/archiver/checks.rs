@@ -9,11 +9,11 @@ use model::archived::{EraseStep, Point};
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
-use objects::archiver::Writer;
+use objects::archiver::{Liveness, Writer};
 use objects::formats::{Line, RecordDocument, chunk};
-use objects::packed::catalog::{Catalog, Marked};
+use objects::packed::catalog::{Catalog, Tombstones};
 use objects::packed::orphans::Adopted;
-use objects::packed::part::{Frame, LifePart};
+use objects::packed::part::{Frame, Part};
 use objects::store::{ArchiveError, ArchiveResult};
 
 use super::Archiver;
@@ -116,12 +116,16 @@ impl Archiver {
             let (bucket, catalog) = (&self.way, Catalog::default());
             let restored = async {
                 catalog.refresh(bucket).await?;
-                let history = catalog.session(bucket, &Marked::default(), life.session()).await?;
-                Ok::<_, ArchiveError>((history, Marked::read(bucket, Some(life.session())).await?))
+                let history =
+                    catalog.session(bucket, &Tombstones::default(), life.session()).await?;
+                Ok::<_, ArchiveError>((
+                    history,
+                    Tombstones::read(bucket, Some(life.session())).await?,
+                ))
             };
             // Running writers can show a gap for a moment. The final audit finds one that stays.
             let Ok((history, marked)) = restored.await else { continue };
-            let last = history.map(|history| (history.life.life.created_at, history.last()));
+            let last = history.map(|history| (history.incarnation.life.created_at, history.last()));
             let is_kept = last.is_some_and(|last| last.0 != life.life.created_at || seq <= last.1);
             assert!(
                 is_kept || marked.contains(&life) || rollback != self.checks.rollback.get(),
@@ -174,15 +178,15 @@ impl Writer for Archiver {
         if self.checks.rollback.get() <= Some(number) {
             let deleted = self.checks.deleted.borrow();
             let mut promised = self.checks.promised.borrow_mut();
-            let written = frames.iter().filter(|it| !deleted.contains_key(&it.life));
-            written.for_each(|it| promised.push_front((it.life.clone(), it.name.end.seq)));
+            let written = frames.iter().filter(|it| !deleted.contains_key(&it.incarnation));
+            written.for_each(|it| promised.push_front((it.incarnation.clone(), it.name.end.seq)));
             promised.truncate(LIVES_READ);
         }
         Ok(key)
     }
 
-    async fn put_object(&self, archive: ArchiveId, part: LifePart) -> ArchiveResult<Option<Point>> {
-        let life = part.life.clone();
+    async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>> {
+        let life = part.incarnation.clone();
         let first = part.lines.first().cloned();
         let put = self.worker.put_object(archive, part);
         let end = self.write(&life, put, |it| matches!(it, Ok(Some(_)))).await?;
@@ -196,11 +200,19 @@ impl Writer for Archiver {
         self.as_owner(self.worker.remove_pack(archive, key), Result::is_ok).await
     }
 
-    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool> {
-        self.as_owner(self.worker.apply_marks(archive, life), Result::is_ok).await
+    async fn apply_tombstones(
+        &self,
+        archive: ArchiveId,
+        life: &NumberedLife,
+    ) -> ArchiveResult<Liveness> {
+        self.as_owner(self.worker.apply_tombstones(archive, life), Result::is_ok).await
     }
 
-    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool> {
+    async fn check_living(
+        &self,
+        archive: ArchiveId,
+        life: &NumberedLife,
+    ) -> ArchiveResult<Liveness> {
         self.as_owner(self.worker.check_living(archive, life), Result::is_ok).await
     }
 

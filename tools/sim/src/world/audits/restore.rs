@@ -10,9 +10,9 @@ use model::history::{Restore, RestoreStep};
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::request::{ContextQuery, Query, Request};
 use objects::Objects;
-use objects::packed::catalog::{Catalog, Marked};
+use objects::packed::catalog::{Catalog, Tombstones};
 use objects::packed::history::History;
-use objects::store::{ArchiveResult, Layout, Store};
+use objects::store::{ArchiveResult, Browse, Layout};
 use shard::record::SessionRecord;
 
 use crate::base::count::Reached;
@@ -48,7 +48,7 @@ impl World {
         let histories = self.histories().map_err(|error| error.to_string())?;
         let (mut living, mut expired) = (Vec::new(), 0);
         for history in histories {
-            let id = history.life.session().clone();
+            let id = history.incarnation.session().clone();
             listed.retain(|other| *other != id);
             // Keepers and sessions that are importing have no record.
             let record = history.state.record.as_ref().filter(|_| Some(&id) != diverged.as_ref());
@@ -87,7 +87,7 @@ impl World {
         let (bucket, catalog) = (self.archive_store.frozen(), Catalog::default());
         at_once(async {
             catalog.refresh(&bucket).await?;
-            let marked = Marked::read(&bucket, None).await?;
+            let marked = Tombstones::read(&bucket, None).await?;
             Ok(catalog.page(&bucket, &marked, None).await?.sessions)
         })
     }

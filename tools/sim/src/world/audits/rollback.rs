@@ -191,9 +191,9 @@ impl World {
             let deleted = at_once(store.all_deletions(None)).expect("no object rots").0;
             (deleted, at_once(store.all_redactions(None)).expect("no object rots").0)
         };
-        let deleted = deleted.into_iter().map(|mark| (mark.life, None));
+        let deleted = deleted.into_iter().map(|mark| (mark.incarnation, None));
         for (life, text) in
-            deleted.chain(redacted.into_iter().map(|it| (it.life, Some(it.redaction))))
+            deleted.chain(redacted.into_iter().map(|it| (it.incarnation, Some(it.redaction))))
         {
             let (id, archive) = (life.session().clone(), self.first_archive());
             let Some(Reply::Session(row)) =
