@@ -223,7 +223,7 @@ fn a_flush_also_writes_the_record_and_checksums() {
 }
 
 #[test]
-fn b22_a_write_that_always_conflicts_fails_after_some_attempts() {
+fn a_write_that_always_conflicts_fails_after_some_attempts() {
     let directory = TempDir::in_memory();
     let archive = Objects::new(Conflicting(Directory::new(directory.path())), 4);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -3,10 +3,10 @@
 use crate::place::{TestArchive, check, events, read, row};
 
 crate::everywhere! {
-    b24_cached_events_are_not_requested_again
+    cached_events_are_not_requested_again
 }
 
-fn b24_cached_events_are_not_requested_again(place: &TestArchive) {
+fn cached_events_are_not_requested_again(place: &TestArchive) {
     let (client, row, written) = (place.open(), row("ses_cached"), events(1, 600));
     client.write(&row, 1, &written);
     check(&client.read(&row, 1, 512), 1, &written[..512]);

@@ -7,8 +7,8 @@ use model::ids::Seq;
 use crate::place::{CLUSTER, Client, TestArchive, check, event, events, read, row, write};
 
 crate::everywhere! {
-    b22_b23_events_come_back_as_they_were
-    b22_b23_writing_again_changes_nothing
+    events_are_read_back_unchanged
+    writing_again_changes_nothing
     objects_grow_event_by_event
     a_writer_without_a_cache_extends_an_object
     ids_of_every_kind
@@ -18,7 +18,7 @@ crate::everywhere! {
     missing_events_end_a_read
 }
 
-fn b22_b23_events_come_back_as_they_were(place: &TestArchive) {
+fn events_are_read_back_unchanged(place: &TestArchive) {
     let (client, row) = (place.open(), row("ses_demo"));
     let mut written = events(1, 600);
     for (seq, payload) in [
@@ -44,7 +44,7 @@ fn b22_b23_events_come_back_as_they_were(place: &TestArchive) {
     }
 }
 
-fn b22_b23_writing_again_changes_nothing(place: &TestArchive) {
+fn writing_again_changes_nothing(place: &TestArchive) {
     let (client, row, written) = (place.open(), row("ses_again"), events(1, 260));
     let archive = client.write(&row, 1, &written);
     assert_eq!(archive.1, 260);

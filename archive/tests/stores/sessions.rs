@@ -9,7 +9,7 @@ use model::ids::Seq;
 use crate::place::{Client, TestArchive, events, incarnation, row};
 
 crate::everywhere! {
-    b22_b23_a_session_follows_its_changes
+    an_archived_session_follows_its_changes
     another_session_of_the_same_id
     a_context_is_there_with_its_settings
 }
@@ -24,7 +24,7 @@ fn found(place: &TestArchive) -> Vec<SessionRow> {
     page.rows
 }
 
-fn b22_b23_a_session_follows_its_changes(place: &TestArchive) {
+fn an_archived_session_follows_its_changes(place: &TestArchive) {
     let (client, made) = (place.open(), row("ses_demo"));
     assert_eq!(put(&client, &made), Ok(()));
     assert_eq!(found(place), std::slice::from_ref(&made));

@@ -53,7 +53,7 @@ fn a_turn_ends_with_the_first_write_after_its_deadline() {
 }
 
 #[test]
-fn b21_whole_objects_are_written_up_to_a_limit_per_session() {
+fn whole_objects_are_written_up_to_a_limit_per_session() {
     let (watermark, given) = copied(true, u64::MAX, lacking("s", "a", 300, 900));
     assert_eq!((watermark, given), (Some(1_024), vec![(257, 1_024)]));
     let (watermark, given) = copied(true, u64::MAX, lacking("s", "a", 0, 100_000));
@@ -80,7 +80,7 @@ fn a_watermark_ends_with_the_last_stored_event() {
 }
 
 #[test]
-fn b21_tenants_take_turns() {
+fn tenants_take_turns() {
     let rows = [("a1", "a"), ("a2", "a"), ("a3", "a"), ("b1", "b"), ("c1", "c"), ("c2", "c")];
     let rows = rows.map(|(id, tenant)| lacking(id, tenant, 0, 1)).into();
     let turns: Vec<String> =

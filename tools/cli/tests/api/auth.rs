@@ -29,7 +29,7 @@ use crate::harness::tokens::{event, start, with};
 use crate::harness::wait::{once_within, until};
 
 #[test]
-fn b25_a_request_brings_one_token_in_one_place() {
+fn a_request_has_one_token_in_one_place() {
     let issuer = Issuer::start();
     let server = start(&issuer, &[]);
     let (api, token) = (server.api(), issuer.token("acme", &json!({})));
@@ -72,7 +72,7 @@ fn b25_a_request_brings_one_token_in_one_place() {
 }
 
 #[test]
-fn b26_each_claim_is_looked_at() {
+fn each_claim_is_checked() {
     let issuer = Issuer::start();
     let server = start(&issuer, &[]);
     let api = server.api();
@@ -152,7 +152,7 @@ fn only_the_issuers_signature_counts() {
 }
 
 #[test]
-fn b27_keys_are_exchanged_and_a_broken_set_refuses_everyone() {
+fn keys_are_rotated_and_a_broken_set_refuses_everyone() {
     let issuer = Issuer::start();
     let expiry = SHORT_TIMER.as_millis().to_string();
     let times =
@@ -353,14 +353,14 @@ fn check_permissions(issuer: &Issuer, nodes: &[Api]) {
 }
 
 #[test]
-fn b3_tokens_determine_permissions() {
+fn tokens_determine_permissions() {
     let issuer = Issuer::start();
     let server = start(&issuer, &[]);
     check_permissions(&issuer, &[server.api()]);
 }
 
 #[test]
-fn b3_tokens_determine_permissions_on_every_node_of_a_cluster() {
+fn tokens_determine_permissions_on_every_node_of_a_cluster() {
     let issuer = Issuer::start();
     let cluster = issuer.cluster();
     let nodes: Vec<Api> = cluster.nodes.iter().map(Server::api).collect();

@@ -1,4 +1,4 @@
-//! Phoenix channels: items 7, 8, 13 and 14 of the checklist and the examples of appendix A.2.
+//! Phoenix channels: joins, replays, gaps, and many topics on one socket.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ fn seqs(events: &[Value]) -> Vec<u64> {
 }
 
 #[test]
-fn a02_a_topic_is_joined_replayed_and_followed() {
+fn a_topic_is_joined_replayed_and_followed() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("topic");
@@ -57,7 +57,7 @@ fn a02_a_topic_is_joined_replayed_and_followed() {
 }
 
 #[test]
-fn a02_a_second_join_replaces_the_first() {
+fn a_second_join_replaces_the_first() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("again");
@@ -79,7 +79,7 @@ fn a02_a_second_join_replaces_the_first() {
 }
 
 #[test]
-fn b14_a_join_is_refused_with_its_reason() {
+fn a_join_is_refused_with_its_reason() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("refused");
@@ -113,7 +113,7 @@ fn b14_a_join_is_refused_with_its_reason() {
 }
 
 #[test]
-fn b12_a_gap_is_reported_and_the_topic_continues() {
+fn a_gap_is_reported_and_the_topic_continues() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("gap");
@@ -129,7 +129,7 @@ fn b12_a_gap_is_reported_and_the_topic_continues() {
 }
 
 #[test]
-fn b14_many_topics_share_a_socket() {
+fn many_topics_share_a_socket() {
     let server = Server::shared();
     let api = server.api();
     let mut socket = Phoenix::connect(api.address());
@@ -257,7 +257,7 @@ fn a_token_may_come_as_a_protocol_and_own_events_come_after_their_reply() {
 }
 
 #[test]
-fn b14_a_socket_that_cannot_be_opened_is_refused() {
+fn a_socket_that_cannot_be_opened_is_refused() {
     let server = Server::shared();
     let api = server.api();
     let open = |query: &str| {

@@ -47,7 +47,7 @@ fn events_are_replayed_and_followed_and_resumed() {
 }
 
 #[test]
-fn b12_a_gap_is_reported_and_ends_the_stream() {
+fn a_gap_is_reported_and_ends_the_stream() {
     let server = Server::shared();
     let id = server.api().session("stream");
     server.api().append_numbered(&id, "p", 1, 2);

@@ -1,4 +1,4 @@
-//! The topic `lifecycle`: item 15 of the checklist, on one node and on several.
+//! The topic `lifecycle`, on one node and on several.
 
 use serde_json::{Value, json};
 
@@ -69,7 +69,7 @@ impl Phoenix {
 }
 
 #[test]
-fn b15_a_session_is_followed_through_its_life() {
+fn each_change_of_a_session_is_reported() {
     let server = Server::start();
     let api = server.api();
     api.session("before");
@@ -113,7 +113,7 @@ fn b15_a_session_is_followed_through_its_life() {
 }
 
 #[test]
-fn b15_services_hear_of_their_tenant_alone() {
+fn services_are_notified_only_of_their_tenant() {
     let issuer = Issuer::start();
     let environment = issuer.environment();
     let all: Vec<(&str, &str)> = environment.iter().map(|(k, v)| (*k, v.as_str())).collect();
@@ -155,7 +155,7 @@ fn b15_services_hear_of_their_tenant_alone() {
 }
 
 #[test]
-fn b15_every_node_reports_sessions_created_at_any_node() {
+fn every_node_reports_sessions_created_at_any_node() {
     let mut cluster = Cluster::stopped(4).started();
     let join = |cluster: &Cluster, node: usize| {
         let mut socket = Phoenix::connect(cluster.nodes[node].address());

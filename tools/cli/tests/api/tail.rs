@@ -1,4 +1,4 @@
-//! Raw tails: items 7, 8 and 11 of the checklist and the examples of appendix A.3.
+//! Raw tails: upgrades, replays, frames and restarts.
 
 mod slow;
 
@@ -17,7 +17,7 @@ fn seq(event: &Value) -> u64 {
 }
 
 #[test]
-fn a03_failed_upgrades_return_json_in_the_contracts_order() {
+fn failed_upgrades_return_json_errors_in_a_fixed_order() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("upgrade");
@@ -79,7 +79,7 @@ fn an_upgrade_that_breaks_the_protocol_is_refused() {
 }
 
 #[test]
-fn b07_replay_is_followed_by_what_comes() {
+fn a_replay_is_followed_by_live_events() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("live");
@@ -98,7 +98,7 @@ fn b07_replay_is_followed_by_what_comes() {
 }
 
 #[test]
-fn b07_a_tail_resumes_from_every_cursor() {
+fn a_replay_resumes_from_every_cursor() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("resume");
@@ -116,7 +116,7 @@ fn b07_a_tail_resumes_from_every_cursor() {
 }
 
 #[test]
-fn b12_a_cursor_ahead_of_the_session_is_reported() {
+fn a_cursor_ahead_of_the_session_is_reported() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("ahead");
@@ -163,7 +163,7 @@ fn read_to(mut tail: Tail, cursor: u64, batch: usize, last: u64) {
 }
 
 #[test]
-fn b07_what_is_appended_during_the_replay_comes_in_its_turn() {
+fn a_replay_includes_concurrent_appends_in_order() {
     let _alone = alone();
     let server = Server::start();
     let id = server.api().session("during");
@@ -184,7 +184,7 @@ fn b07_what_is_appended_during_the_replay_comes_in_its_turn() {
 }
 
 #[test]
-fn b08_one_event_is_an_object_and_several_are_an_array() {
+fn one_event_is_an_object_and_several_are_an_array() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("frames");
@@ -214,7 +214,7 @@ fn b08_one_event_is_an_object_and_several_are_an_array() {
 }
 
 #[test]
-fn b08_a_tail_shows_the_stored_event() {
+fn a_tail_shows_the_stored_event() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("shape");
@@ -246,7 +246,7 @@ fn b08_a_tail_shows_the_stored_event() {
 }
 
 #[test]
-fn b08_an_event_is_not_seen_before_it_is_there_and_not_by_others() {
+fn a_tail_gets_only_stored_events_of_its_session() {
     let server = Server::shared();
     let api = server.api();
     let (mine, other) = (api.session("mine"), api.session("other"));
@@ -261,7 +261,7 @@ fn b08_an_event_is_not_seen_before_it_is_there_and_not_by_others() {
 }
 
 #[test]
-fn b11_many_tails_of_one_session_all_see_all() {
+fn each_of_many_tails_gets_every_event() {
     let server = Server::start();
     let api = server.api();
     let id = api.session("many-tails");
@@ -288,7 +288,7 @@ fn b11_many_tails_of_one_session_all_see_all() {
 }
 
 #[test]
-fn b11_a_tail_survives_what_a_client_may_send() {
+fn a_tail_survives_what_a_client_may_send() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("inbound");
@@ -307,7 +307,7 @@ fn b11_a_tail_survives_what_a_client_may_send() {
 }
 
 #[test]
-fn b11_a_tail_reads_through_a_restart() {
+fn a_tail_reads_through_a_restart() {
     let mut server = Server::start();
     let api = server.api();
     let id = api.session("restart");
@@ -331,7 +331,7 @@ fn b11_a_tail_reads_through_a_restart() {
 }
 
 #[test]
-fn b08_an_event_of_the_largest_size_passes_whole() {
+fn an_event_of_the_largest_size_passes_whole() {
     let server = Server::start();
     let api = server.api();
     let id = api.session("whole");

@@ -1,4 +1,4 @@
-//! Item 35 of the checklist: valid settings, and how the start fails with invalid ones.
+//! Valid settings, and how the start fails with invalid ones.
 
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
@@ -55,7 +55,7 @@ const BAD: &[(&str, &[&str])] = &[
 ];
 
 #[test]
-fn b35_a_bad_value_stops_the_start_with_one_clear_line() {
+fn a_bad_value_stops_the_start_with_one_clear_line() {
     for (name, values) in BAD {
         for value in *values {
             let line = refused(&[(name, value)]);
@@ -66,7 +66,7 @@ fn b35_a_bad_value_stops_the_start_with_one_clear_line() {
 }
 
 #[test]
-fn b35_an_integer_is_refused_in_the_words_of_the_contract() {
+fn a_bad_integer_is_refused_with_its_name_and_value() {
     let line = refused(&[("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "12x")]);
     let plain = line.replace('\\', "");
     let words = "invalid integer for STARCITE_ARCHIVE_FLUSH_INTERVAL_MS: \"12x\"";
@@ -74,7 +74,7 @@ fn b35_an_integer_is_refused_in_the_words_of_the_contract() {
 }
 
 #[test]
-fn b35_unsupported_settings_are_refused_and_not_ignored() {
+fn unsupported_settings_are_refused_and_not_ignored() {
     let line = refused(&[("STARCITE_AUTH_MODE", "jwt")]);
     assert!(line.contains("STARCITE_AUTH_MODE"), "{line}");
     let line = refused(&[("STARCITE_AUTH_MODE", "")]);
@@ -123,7 +123,7 @@ fn a_crash_leaves_no_core_file() {
 }
 
 #[test]
-fn b35_authentication_is_not_off_by_default() {
+fn authentication_is_not_off_by_default() {
     let directory = Directory::new();
     let mut command = starcite();
     command.arg("serve").env("STARCITE_DATA_DIR", directory.path().join("data"));
@@ -135,7 +135,7 @@ fn b35_authentication_is_not_off_by_default() {
 }
 
 #[test]
-fn b35_values_in_every_allowed_spelling_start() {
+fn values_in_every_allowed_spelling_start() {
     let sizes = ["64", "64MB", "64mb", "65536K", "65536KiB", "67108864B", "1g", "1GiB", "1T"];
     let flags = ["1", "true", "YES", "on", "0", "False", "no", "OFF"];
     let fractions = ["0.01", "0.25", "0.99", "0.5"];
@@ -168,7 +168,7 @@ fn an_implausible_size_is_reported_as_it_was_parsed() {
 }
 
 #[test]
-fn b35_variables_of_other_times_do_not_stop_a_start() {
+fn obsolete_variables_do_not_stop_a_start() {
     let mut server = stopped();
     server.set_environment(&[
         ("PHX_SERVER", "true"),
@@ -187,7 +187,7 @@ fn b35_variables_of_other_times_do_not_stop_a_start() {
 }
 
 #[test]
-fn b35_the_raft_directory_holds_all_data() {
+fn the_raft_directory_holds_all_data() {
     let directory = Arc::new(Directory::new());
     let data = directory.path().join("raft");
     let elsewhere = directory.path().join("elsewhere");
@@ -209,7 +209,7 @@ fn b35_the_raft_directory_holds_all_data() {
 }
 
 #[test]
-fn b35_telemetry_is_on_by_default_and_can_be_switched_off() {
+fn telemetry_is_on_by_default_and_can_be_switched_off() {
     let server = Server::start();
     server.api().session("on");
     assert!(server.api().get("/metrics").text().contains("starcite_"));

@@ -18,7 +18,7 @@ use crate::harness::wait::{throughout, until};
 
 for_each_layout! {
     #[ignore = "slow"]
-    b09_b10_a_session_replays_from_a_directory_through_a_crash
+    a_session_replays_from_a_directory_through_a_crash
     #[ignore = "needs an S3 server"]
     a_bucket_behind_tls_is_read_if_its_authority_is_trusted
     #[ignore = "needs an S3 server"]
@@ -35,7 +35,7 @@ for_each_layout! {
     a_context_larger_than_its_disk_is_whole_after_a_crash
 }
 
-fn b09_b10_a_session_replays_from_a_directory_through_a_crash(layout: &str) {
+fn a_session_replays_from_a_directory_through_a_crash(layout: &str) {
     let archive = Archive::local(layout);
     let (mut server, id, mut events) = evicted(&archive.settings());
     replay(&server, &id, &events);

@@ -51,7 +51,7 @@ fn black_box_tests_pass_where_io_uring_is_not_permitted() {
             "storage::drill::killed_at_random",
             "api::rest::sessions::",
             "api::runs::",
-            "api::tail::b07",
+            "api::tail::a_replay_",
         ],
     );
 }
@@ -68,7 +68,11 @@ fn black_box_tests_pass_where_io_uring_does_not_exist() {
 fn black_box_tests_pass_where_direct_io_is_refused() {
     pass_confined(
         "buffered",
-        &["storage::drill::killed_at_random", "storage::memory::b20", "storage::disk::a_torn_tail"],
+        &[
+            "storage::drill::killed_at_random",
+            "storage::memory::a_store_takes_many_times",
+            "storage::disk::a_torn_tail",
+        ],
     );
 }
 
@@ -110,8 +114,11 @@ fn idle_rings_do_not_take_the_locked_memory_that_the_others_need() {
 #[test]
 #[ignore = "slow"]
 fn black_box_tests_pass_where_only_the_log_has_a_ring() {
-    let tests =
-        ["storage::io_paths::sockets_use_", "storage::drill::killed_at_random", "api::tail::b07"];
+    let tests = [
+        "storage::io_paths::sockets_use_",
+        "storage::drill::killed_at_random",
+        "api::tail::a_replay_",
+    ];
     pass_with(confined::IO_VARIABLE, "epoll", &tests);
 }
 

@@ -45,7 +45,7 @@ fn sessions_in_use_have_a_budget_of_their_own() {
 
 #[test]
 #[ignore = "slow"]
-fn b20_a_store_takes_many_times_its_budget_and_keeps_within_it() {
+fn a_store_takes_many_times_its_budget_and_keeps_within_it() {
     const EVENTS: u64 = 1_000;
     let server = Server::start_with(&[("STARCITE_EVENT_STORE_MAX_SIZE", "2MB")]);
     let api = server.api();

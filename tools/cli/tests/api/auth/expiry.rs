@@ -14,7 +14,7 @@ use crate::harness::wait::{once_within, until};
 use crate::harness::ws::Tail;
 
 #[test]
-fn b13_every_kind_of_tail_ends_with_its_token() {
+fn every_kind_of_tail_ends_with_its_token() {
     let issuer = Issuer::start();
     let server = start(&issuer, &[("SECRET_KEY_BASE", "a secret of more than thirty-two bytes")]);
     let (api, address) = (server.api(), server.address());

@@ -31,7 +31,7 @@ fn token(answer: &Response) -> String {
 }
 
 #[test]
-fn b28_a_service_has_tokens_issued_for_its_tenant() {
+fn a_service_has_tokens_issued_for_its_tenant() {
     let issuer = Issuer::start();
     let server = start(&issuer, &[SECRET]);
     let api = server.api();
@@ -93,7 +93,7 @@ fn b28_a_service_has_tokens_issued_for_its_tenant() {
 }
 
 #[test]
-fn b28_users_reach_what_they_created_and_agents_one_session() {
+fn users_reach_what_they_created_and_agents_one_session() {
     let issuer = Issuer::start();
     let server = start(&issuer, &[SECRET]);
     let api = server.api();

@@ -1,5 +1,4 @@
-//! Appending: items 3 and 17 of the checklist and the examples of appendix A.1, without
-//! authentication.
+//! Appending, without authentication.
 
 use serde_json::{Value, json};
 
@@ -35,7 +34,7 @@ fn reply(seq: u64, last_seq: u64, deduped: bool) -> Value {
 }
 
 #[test]
-fn b03_the_examples_of_the_contract_hold() {
+fn retries_conflicts_and_bad_fields_get_their_responses() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("example");
@@ -57,7 +56,7 @@ fn b03_the_examples_of_the_contract_hold() {
 }
 
 #[test]
-fn b03_a_stored_event_has_the_sent_content_and_its_sender() {
+fn a_stored_event_has_the_sent_content_and_its_sender() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("stored");
@@ -88,7 +87,7 @@ fn b03_a_stored_event_has_the_sent_content_and_its_sender() {
 }
 
 #[test]
-fn b03_what_is_left_out_is_not_sent_as_null() {
+fn omitted_fields_are_not_sent_as_null() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("absent");
@@ -120,7 +119,7 @@ fn b03_what_is_left_out_is_not_sent_as_null() {
 }
 
 #[test]
-fn b03_a_body_that_lacks_something_is_refused_before_the_session_is_looked_for() {
+fn an_incomplete_body_is_refused_before_the_session_is_looked_up() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("lacking");
@@ -143,7 +142,7 @@ fn b03_a_body_that_lacks_something_is_refused_before_the_session_is_looked_for()
 }
 
 #[test]
-fn b03_the_first_wrong_field_names_the_error() {
+fn the_first_wrong_field_names_the_error() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("first");
@@ -163,7 +162,7 @@ fn b03_the_first_wrong_field_names_the_error() {
 }
 
 #[test]
-fn b03_a_retry_is_recognized_by_content_not_by_its_spelling() {
+fn a_retry_is_recognized_by_content_not_by_its_spelling() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("retry");
@@ -197,7 +196,7 @@ fn b03_a_retry_is_recognized_by_content_not_by_its_spelling() {
 }
 
 #[test]
-fn b03_producers_count_each_for_itself() {
+fn each_producer_has_its_own_sequence() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("producers");
@@ -218,7 +217,7 @@ fn b03_producers_count_each_for_itself() {
 }
 
 #[test]
-fn b17_a_conflict_changes_nothing() {
+fn a_conflict_changes_nothing() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("unchanged");
@@ -241,7 +240,7 @@ fn b17_a_conflict_changes_nothing() {
 
 #[test]
 #[ignore = "slow"]
-fn b17_ten_thousand_producers_are_remembered_and_the_oldest_is_forgotten() {
+fn ten_thousand_producers_are_remembered_and_the_oldest_is_forgotten() {
     let _alone = alone();
     let server = Server::start();
     let api = server.api();

@@ -1,4 +1,4 @@
-//! What holds for every route: bodies, headers, unknown routes, CORS (item 6 of the checklist).
+//! What holds for every route: bodies, headers, unknown routes and CORS.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::harness::session::{loose, unique};
 const BODY_BYTES_MAX: usize = 8_000_000;
 
 #[test]
-fn b06_a_preflight_is_handled_before_anything_else() {
+fn a_preflight_is_handled_before_anything_else() {
     let server = Server::shared();
     let api = server.api();
     let routes = ["/v1/sessions", "/v1/sessions/none", "/v1/sessions/none/append", "/v1/else"];
@@ -33,7 +33,7 @@ fn b06_a_preflight_is_handled_before_anything_else() {
 }
 
 #[test]
-fn b06_every_response_is_readable_from_any_origin() {
+fn every_response_is_readable_from_any_origin() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("cors");

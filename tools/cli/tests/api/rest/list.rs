@@ -1,5 +1,4 @@
-//! Listing sessions: item 2 of the checklist, on a separate server because lists contain all
-//! sessions.
+//! Listing sessions, on a separate server because lists contain all sessions.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -26,7 +25,7 @@ fn create(api: &Api, id: &str, metadata: &Value) {
 }
 
 #[test]
-fn b02_filters_are_strings_and_all_must_hold() {
+fn filters_are_strings_and_all_must_hold() {
     let server = Server::start();
     let api = server.api();
     create(&api, "f1", &json!({"user": "u1", "kind": "chat", "n": 7, "yes": true}));
@@ -58,7 +57,7 @@ fn b02_filters_are_strings_and_all_must_hold() {
 }
 
 #[test]
-fn b02_pages_are_disjoint_ordered_by_bytes_and_complete() {
+fn pages_are_disjoint_ordered_by_bytes_and_complete() {
     let server = Server::start();
     let api = server.api();
     let mut expected = BTreeSet::new();
@@ -94,7 +93,7 @@ fn b02_pages_are_disjoint_ordered_by_bytes_and_complete() {
 }
 
 #[test]
-fn b02_the_default_page_holds_a_hundred() {
+fn the_default_page_holds_a_hundred() {
     let server = Server::start();
     let api = server.api();
     for n in 0..101 {
@@ -116,7 +115,7 @@ fn b02_the_default_page_holds_a_hundred() {
 }
 
 #[test]
-fn b02_archived_sessions_are_hidden_by_default() {
+fn archived_sessions_are_hidden_by_default() {
     let server = Server::start();
     let api = server.api();
     for id in ["v1", "v2", "v3"] {

@@ -136,7 +136,7 @@ const PATCH: &[(&str, Option<&str>)] = &[
 ];
 
 #[test]
-fn a04_members_of_an_append() {
+fn each_member_of_an_append_is_validated() {
     let server = Server::shared();
     let api = server.api();
     let body = [
@@ -164,7 +164,7 @@ fn a04_members_of_an_append() {
 }
 
 #[test]
-fn a04_a_numeric_text_is_stored_as_a_number() {
+fn a_numeric_text_is_stored_as_a_number() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("stored-number");
@@ -176,7 +176,7 @@ fn a04_a_numeric_text_is_stored_as_a_number() {
 }
 
 #[test]
-fn a04_members_of_a_create() {
+fn each_member_of_a_create_is_validated() {
     let server = Server::shared();
     let api = server.api();
     for (name, value, refusal) in CREATE {
@@ -196,7 +196,7 @@ fn a04_members_of_a_create() {
 }
 
 #[test]
-fn a04_bodies_of_a_patch() {
+fn each_body_of_a_patch_is_validated() {
     let server = Server::shared();
     let api = server.api();
     for (text, refusal) in PATCH {
@@ -217,7 +217,7 @@ fn a04_bodies_of_a_patch() {
 }
 
 #[test]
-fn a04_title_can_be_cleared_and_emptied() {
+fn a_title_can_be_cleared_and_emptied() {
     let server = Server::shared();
     let api = server.api();
     let id = unique("clear");

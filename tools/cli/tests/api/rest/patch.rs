@@ -1,4 +1,4 @@
-//! Changing, hiding and showing sessions: items 4 and 5 of the checklist.
+//! Changing, hiding and showing sessions.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use crate::harness::server::Server;
 use crate::harness::session::{is_timestamp, loose, unique};
 
 #[test]
-fn b04_metadata_is_merged_member_by_member() {
+fn metadata_is_merged_member_by_member() {
     let server = Server::shared();
     let api = server.api();
     let id = unique("merge");
@@ -36,7 +36,7 @@ fn b04_metadata_is_merged_member_by_member() {
 }
 
 #[test]
-fn b04_a_patch_leaves_the_log_alone() {
+fn a_patch_leaves_the_log_alone() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("log-alone");
@@ -48,7 +48,7 @@ fn b04_a_patch_leaves_the_log_alone() {
 }
 
 #[test]
-fn b04_a_version_guards_against_a_change_unseen() {
+fn a_version_guards_against_an_unseen_change() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("version");
@@ -69,7 +69,7 @@ fn b04_a_version_guards_against_a_change_unseen() {
 }
 
 #[test]
-fn b04_the_body_is_judged_before_the_session() {
+fn the_body_is_validated_before_the_session_is_looked_up() {
     let server = Server::shared();
     let api = server.api();
     let bad = json!({"title": 5});
@@ -79,7 +79,7 @@ fn b04_the_body_is_judged_before_the_session() {
 }
 
 #[test]
-fn b05_archiving_hides_and_is_reversible() {
+fn archiving_hides_and_is_reversible() {
     let server = Server::shared();
     let api = server.api();
     let id = unique("archive");
@@ -116,7 +116,7 @@ fn b05_archiving_hides_and_is_reversible() {
 }
 
 #[test]
-fn b05_an_archived_session_takes_events_tails_and_patches() {
+fn an_archived_session_takes_events_tails_and_patches() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("archived");

@@ -1,4 +1,4 @@
-//! Creating and reading sessions: item 1 of the checklist, and ids of every shape.
+//! Creating and reading sessions, and ids of every shape.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ fn encoded(id: &str) -> String {
 }
 
 #[test]
-fn b01_a_generated_id_has_the_prefix_and_form_clients_expect() {
+fn a_generated_id_has_the_prefix_and_form_clients_expect() {
     let server = Server::shared();
     let api = server.api();
     let bodies = ["{}", "", r#"{"id":null}"#, r#"{"id":null,"title":null,"metadata":null}"#];
@@ -28,7 +28,7 @@ fn b01_a_generated_id_has_the_prefix_and_form_clients_expect() {
 }
 
 #[test]
-fn b01_a_created_session_is_returned_whole() {
+fn a_created_session_is_returned_whole() {
     let server = Server::shared();
     let api = server.api();
     let id = unique("whole");
@@ -57,7 +57,7 @@ fn b01_a_created_session_is_returned_whole() {
 }
 
 #[test]
-fn b01_titles_may_be_empty_or_absent() {
+fn titles_may_be_empty_or_absent() {
     let server = Server::shared();
     let api = server.api();
     let cases = [(json!({"title": ""}), json!("")), (json!({}), Value::Null)];
@@ -70,7 +70,7 @@ fn b01_titles_may_be_empty_or_absent() {
 }
 
 #[test]
-fn b01_an_id_is_given_once() {
+fn an_id_cannot_be_created_twice() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("once");
@@ -81,7 +81,7 @@ fn b01_an_id_is_given_once() {
 }
 
 #[test]
-fn b01_a_tenant_in_the_metadata_is_ordinary_data() {
+fn a_tenant_in_the_metadata_is_ordinary_data() {
     let server = Server::shared();
     let api = server.api();
     let body = json!({"metadata": {"tenant_id": "elsewhere"}});
@@ -92,7 +92,7 @@ fn b01_a_tenant_in_the_metadata_is_ordinary_data() {
 }
 
 #[test]
-fn b01_without_authentication_a_creator_may_be_named() {
+fn without_authentication_a_creator_may_be_named() {
     let server = Server::shared();
     let api = server.api();
     let creator = json!({"tenant_id": "acme", "id": "planner", "type": "agent"});

@@ -30,7 +30,7 @@ fn together<T: Send>(work: impl Fn(u64) -> T + Sync) -> Vec<T> {
 }
 
 #[test]
-fn b19_concurrent_appends_to_one_session_are_contiguous() {
+fn concurrent_appends_to_one_session_are_contiguous() {
     let _alone = alone();
     let server = Server::start();
     let id = server.api().session("contiguous");
@@ -59,7 +59,7 @@ fn b19_concurrent_appends_to_one_session_are_contiguous() {
 }
 
 #[test]
-fn b19_many_sessions_grow_beside_each_other() {
+fn many_sessions_take_appends_concurrently() {
     let _alone = alone();
     let server = Server::start();
     let each = 20;
@@ -82,7 +82,7 @@ fn b19_many_sessions_grow_beside_each_other() {
 }
 
 #[test]
-fn b19_a_session_is_created_once() {
+fn a_session_is_created_once() {
     let _alone = alone();
     let server = Server::shared();
     for _ in 0..20 {
@@ -102,7 +102,7 @@ fn b19_a_session_is_created_once() {
 }
 
 #[test]
-fn b19_expected_seq_admits_one_winner_per_seq() {
+fn expected_seq_admits_one_winner_per_seq() {
     let _alone = alone();
     let server = Server::shared();
     let id = server.api().session("one-winner");
@@ -133,7 +133,7 @@ fn b19_expected_seq_admits_one_winner_per_seq() {
 }
 
 #[test]
-fn b19_retries_that_race_each_other_append_once() {
+fn retries_that_race_each_other_append_once() {
     let _alone = alone();
     let server = Server::shared();
     let id = server.api().session("race");
@@ -149,7 +149,7 @@ fn b19_retries_that_race_each_other_append_once() {
 }
 
 #[test]
-fn b19_a_version_admits_one_winner() {
+fn a_version_admits_one_winner() {
     let _alone = alone();
     let server = Server::shared();
     let id = server.api().session("cas");
