@@ -16,6 +16,7 @@ pub(crate) fn pushes(kind: Kind, notice: &Notice) -> Vec<(&'static str, Bytes)> 
                 return Vec::new();
             };
             let Payload { role, parts, token_count, version, window_tokens, .. } = payload;
+            let (role, parts, metadata) = (role.text(), parts.text(), metadata.text());
             if kind == Kind::Conversation {
                 let message = format!(
                     "{{\"type\":\"message\",\"seq\":{seq},\"version\":{version},\
@@ -111,6 +112,7 @@ impl ClientView {
     fn added(&mut self, added: &Stored<'_>) -> Vec<String> {
         let Stored { seq, payload, inserted_at, .. } = added;
         let Payload { role, parts, version, window_tokens, needs_compaction, .. } = payload;
+        let (role, parts) = (role.text(), parts.text());
         // An imported message may have any version.
         let next = self.read.saturating_add(1);
         let version = &if added.is_redacted { next.max(*version) } else { *version };
