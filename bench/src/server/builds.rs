@@ -23,6 +23,7 @@ pub(crate) fn notes() -> Vec<String> {
     let slow = servers.iter().filter(|(_, is_optimized)| !**is_optimized);
     let slow = slow.map(|(path, _)| format!("the server {}", path.display()));
     let own = (!cfg!(optimized)).then(|| "starcite-bench".to_owned());
-    let advice = "so these figures understate the speed; build it with `cargo build --release`";
+    let advice =
+        "so these figures understate the speed; build it with `cargo build --release --workspace`";
     own.into_iter().chain(slow).map(|name| format!("{name} is not optimized, {advice}")).collect()
 }
