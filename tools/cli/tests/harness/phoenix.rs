@@ -43,6 +43,10 @@ impl Phoenix {
         self.0.json()
     }
 
+    pub(crate) fn hear_text(&mut self) -> String {
+        self.0.text()
+    }
+
     /// Whether no message arrives for a moment.
     pub(crate) fn is_quiet(&mut self) -> bool {
         self.0.set_timeout(Duration::from_millis(200));

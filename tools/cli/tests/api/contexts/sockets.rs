@@ -146,6 +146,32 @@ fn a_contexts_stream_resumes_after_a_version() {
 }
 
 #[test]
+fn sockets_send_the_parts_of_a_message_as_they_were_written() {
+    const PARTS: &str = r#"[{"type":"tool_call","args":{"z":1,"a":"\u00e9"}}]"#;
+    let server = Server::shared();
+    let api = server.api();
+    let body = format!(r#"{{"message":{{"role":"user","parts":{PARTS}}}}}"#);
+
+    for (kind, settings) in
+        [("context", json!({"token_budget": 1000})), ("conversation", json!({}))]
+    {
+        let id = unique("verbatim");
+        let target = format!("/v1/{kind}s/{id}");
+        put(&api, &target, &settings);
+        let mut socket = Phoenix::at(api.address(), SOCKET);
+        assert_eq!(socket.join("1", &format!("{kind}:{id}"), &json!({})), ok());
+        let append = Request::post(&format!("{target}/messages"));
+        api.call(&append.json_text(body.as_str())).expect(201);
+
+        let mut frames = vec![socket.hear_text()];
+        if kind == "context" {
+            frames.push(stream(api.address(), &target, "cursor=0").text());
+        }
+        assert!(frames.iter().all(|frame| frame.contains(PARTS)), "{frames:?}");
+    }
+}
+
+#[test]
 fn a_compaction_names_the_messages_that_have_left() {
     let server = Server::shared();
     let api = server.api();
