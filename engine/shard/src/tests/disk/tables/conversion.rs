@@ -49,9 +49,11 @@ fn each_old_checkpoint_opens_whole_and_the_first_flush_converts_it() {
         assert_eq!(format_of(&world, checkpoint(&world)), format);
         let list = check(&mut world, format);
 
-        let mut world = world.restart_from_checkpoint();
+        world.rest();
         assert_eq!(format_of(&world, checkpoint(&world)), 6);
+        let mut world = world.reopen();
         assert_eq!(world.shard.gauges().sessions_resident, 0);
+        world.run();
         assert_eq!(check(&mut world, format), list);
     }
 }
