@@ -124,8 +124,7 @@ fn readers_find_the_newest_events_in_the_description() {
             "join",
             "created_at",
             "join_ignore",
-            "max_bytes",
-            "view"
+            "max_bytes"
         ]
     );
     assert_eq!(
