@@ -24,6 +24,7 @@ use shard::effect::{FromShard, TailId, Ticket, ToShard};
 use shard::timing::Timing;
 
 use super::TempDir;
+use super::leader_lookup::recognized;
 use super::node::{append, create, id, open, run, settings};
 use crate::cores::Cores;
 use crate::routing::confirmation::Confirmation;
@@ -342,8 +343,8 @@ fn only_a_node_that_accepts_the_request_is_taken_for_the_leader() {
         let cases = [
             (Request::from(Query::Events(page.clone())), read(), None),
             (Query::Events(page).into(), refused(), None),
-            (append("s", 1), refused(), None),
-            (append("s", 1), appended(), Some(OTHER.tag())),
+            (recognized().into(), refused(), None),
+            (recognized().into(), appended(), Some(OTHER.tag())),
         ];
         for (request, reply, leader) in cases {
             let serve = async {
@@ -362,7 +363,7 @@ fn only_a_node_that_accepts_the_request_is_taken_for_the_leader() {
                 gateway.receive_client(OTHER, replied(ticket, reply));
             }
         };
-        let (answer, ()) = zip(gateway.call(append("s", 1)), serve).await;
+        let (answer, ()) = zip(gateway.call(recognized()), serve).await;
         assert_eq!((answer, gateway.leader("s")), (refused(), None));
     });
 }

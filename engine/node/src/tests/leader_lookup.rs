@@ -101,7 +101,7 @@ impl Peer {
 }
 
 /// An append that a session would recognize.
-fn recognized() -> Command {
+pub(super) fn recognized() -> Command {
     let What::Do(Command::Append(append)) = append("s", 1).what else { panic!("an append") };
     let dedupe = Dedupe::Producer(Producer { id: "p".into(), seq: 1 });
     Command::Append(Append { dedupe, ..append })
