@@ -63,7 +63,7 @@ PARAMETERS = {
         "/v1/sessions",
         {"limit", "cursor", "metadata", "metadata.user", "damaged", "owner_tenant"},
     ),
-    "PageParameters": ("/v1/sessions/{id}/events", {"id", "types", "join_ignore", "created_at", "view"}),
+    "PageParameters": ("/v1/sessions/{id}/events", {"id", "types", "join_ignore", "created_at"}),
 }
 NAMES = {"string": "str", "integer": "int", "boolean": "bool", "null": "None"}
 
