@@ -1,4 +1,4 @@
-//! A backup of each release, and that release's export of it, written by `write-chats`.
+//! Backups of releases, each with that release's export of it, written by `write-chats`.
 
 use std::fs;
 use std::path::Path;
@@ -46,6 +46,11 @@ fn a_backup_and_an_export_of_the_fourth_release_are_complete_and_usable() {
 #[test]
 fn a_backup_and_an_export_of_the_fifth_release_are_complete_and_usable() {
     both_are_complete_and_usable("0.4.0", 41);
+}
+
+#[test]
+fn a_backup_and_an_export_of_the_sixth_release_are_complete_and_usable() {
+    both_are_complete_and_usable("0.5.0", 41);
 }
 
 #[test]
