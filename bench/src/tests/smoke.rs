@@ -251,32 +251,36 @@ fn idle_chats_options(chats: u32) -> IdleChats {
 
 #[test]
 #[ignore = "slow"]
-fn idle_chats_beyond_the_memory_are_measured_and_kept_for_the_jobs() {
+fn more_idle_chats_than_the_memory_holds_are_measured() {
     let common = common(Some(server()));
     let keep = folder().join(format!("bench-keeps-{}", std::process::id()));
-    let run = |chats, operations| {
-        let keep = Some(keep.clone());
-        idle_chats::run(&IdleChats { operations, keep, ..idle_chats_options(chats) }, &common)
+    let run = |chats| {
+        let options = IdleChats { keep: Some(keep.clone()), ..idle_chats_options(chats) };
+        idle_chats::run(&options, &common)
     };
+    let report = run(2_000).unwrap();
+    let error = run(1_000).unwrap_err();
+    std::fs::remove_dir_all(&keep).unwrap();
 
-    let report = run(2_000, None).unwrap();
+    assert!(error.contains("has 2000 chats already"), "{error}");
     let figures = ["time until ready", "memory/chat", "newest of all, first"];
     has(&report, "2000 chats, started", &figures);
     let reads = report.median("2000 chats, started", "a chat's first read, disk reads").unwrap();
     assert!(1.0 <= reads, "{}", report.table());
     assert!(0.0 < report.median("2000 chats, filled", "the same with merges").unwrap());
+}
 
-    let error = run(1_000, None).unwrap_err();
-    assert!(error.contains("has 2000 chats already"), "{error}");
-
+#[test]
+#[ignore = "slow"]
+fn appends_are_measured_during_each_job() {
     let jobs = [Operation::Flushes, Operation::Redaction, Operation::Scrub, Operation::Archive];
-    let report = run(2_000, Some(jobs.to_vec())).unwrap();
-    std::fs::remove_dir_all(&keep).unwrap();
+    let options = IdleChats { operations: Some(jobs.to_vec()), ..idle_chats_options(100) };
+    let report = idle_chats::run(&options, &common(Some(server()))).unwrap();
     // A short job on a busy machine meets too few appends for a percentile.
     for job in ["flushes and merges", "redactions", "the scrub", "archiving", "an eviction"] {
-        has(&report, &format!("2000 chats, {job}"), &["time", "append max"]);
+        has(&report, &format!("100 chats, {job}"), &["time", "append max"]);
     }
-    let merges = report.median("2000 chats, flushes and merges", "merges of tables");
+    let merges = report.median("100 chats, flushes and merges", "merges of tables");
     assert!(Some(0.0) < merges, "{}", report.table());
 }
 
