@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::harness::archive::{borrowed, local};
 use crate::harness::cluster::Cluster;
-use crate::harness::deletion::AT_ONCE;
+use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::directory::Directory;
 use crate::harness::disk::SmallDisk;
 use crate::harness::http::Request;
@@ -165,6 +166,49 @@ fn deletions_free_a_small_volume_also_after_restarts() {
     server.kill();
     server.run();
     chats.check_first(&server.api());
+    drop(server);
+}
+
+/// A stopped server on the disk that `space/write` has filled. Its checkpoint has no tables.
+fn full_server_of_an_earlier_release() -> (Server, SmallDisk) {
+    let (server, disk) = server_on_small_disk(180 * MIB);
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storage/space/0.7.0-full.tar.gz");
+    let status = Command::new("tar").args(["-xzf", archive, "-C"]).arg(disk.mount()).status();
+    assert!(status.unwrap().success(), "{archive} can be unpacked");
+    (server, disk)
+}
+
+#[test]
+#[ignore = "needs the last release"]
+fn deletions_alone_free_a_full_node_without_tables_and_the_last_release_reopens_it() {
+    let (mut server, _disk) = full_server_of_an_earlier_release();
+    let deleted = ["chat-1", "chat-2", "chat-3", "chat-4", "chat-5"];
+    let texts = ["<of chat-1>", "<of chat-5>", "<of_idle-7>"];
+    assert!(texts.iter().all(|text| has_text(server.data(), text)));
+    server.run();
+    let api = server.api();
+    let kept = api.events("chat-0");
+    assert_eq!(kept.len(), 1);
+    let mut numbers = 1..200;
+    assert!(numbers.any(|n| api.append(deleted[0], &event(n)).status == 429), "the node is full");
+
+    deleted.iter().chain(&["idle-7"]).for_each(|id| delete(&api, id));
+    deleted.iter().chain(&["idle-7"]).for_each(|id| drop(api.await_erased(id)));
+    assert!(!texts.iter().any(|text| has_text(server.data(), text)));
+    for n in 1..=5 {
+        until("appends are taken again", || api.append("chat-0", &event(n)).status == 201);
+    }
+    let events = api.events("chat-0");
+    assert!(events.len() == 6 && events.starts_with(&kept));
+
+    server.kill();
+    server.binary = services::released_binary();
+    server.run();
+    let api = server.api();
+    assert!(api.events("chat-0") == events);
+    assert_eq!(api.row("idle-2999")["title"], "<of_idle-2999>");
+    assert_eq!(api.get("/v1/sessions/chat-1").status, 404);
+    until("the last release takes appends", || api.append("chat-0", &event(6)).status == 201);
     drop(server);
 }
 
