@@ -10,8 +10,19 @@ use shard::wal::RecordKind;
 use shard::wal::format::Header;
 use shard::wal::inspect::batches;
 
-use super::{FOLDER, unpack};
+use super::unpack;
 
+/// The other directories have nothing that these lack, and take long to unpack.
+const DIRECTORIES: [&str; 8] = [
+    "0.1.0",
+    "0.1.0-second-archive",
+    "0.2.0-doubled",
+    "0.7.0-committed",
+    "0.7.0-replacing",
+    "0.7.0-rewritten",
+    "0.7.0-small-disk",
+    "0.7.0-superseded",
+];
 /// The rest of a segment is zeros, or more of the same.
 const BYTES_READ_MAX: u64 = 512 * 1024;
 
@@ -62,10 +73,8 @@ fn note_directory(directory: &Path, found: &mut BTreeSet<String>) {
 #[test]
 fn the_directories_of_releases_hold_every_format_and_kind_of_record() {
     let mut found = BTreeSet::new();
-    for file in fs::read_dir(FOLDER).unwrap() {
-        if let Some(name) = file.unwrap().file_name().to_str().unwrap().strip_suffix(".tar.gz") {
-            note_directory(unpack(name).path(), &mut found);
-        }
+    for name in DIRECTORIES {
+        note_directory(unpack(name).path(), &mut found);
     }
     let formats =
         [("checkpoint", 2..=8), ("chunk", 1..=2), ("command", 1..=5), ("snapshot", 5..=5)];
