@@ -24,6 +24,7 @@ use shard::shard::{Options, Shard};
 use shard::wal::{Record, Recovery};
 
 use super::TempDir;
+use super::forward::until;
 use crate::cores::{Cores, CoresError, cpu_count};
 use crate::routing::gateway::Gateway;
 use crate::settings::{ListenerTask, Settings};
@@ -132,9 +133,7 @@ where
         let work = Arc::clone(&work);
         Box::pin(async move {
             if gateway.core() == 0 {
-                while gateway.readiness() != Readiness::Ready {
-                    rt::sleep(std::time::Duration::from_millis(1)).await;
-                }
+                until("the node is ready", || gateway.readiness() == Readiness::Ready).await;
                 work(gateway.clone()).await;
                 gateway.stopper().begin();
             }
@@ -163,8 +162,8 @@ async fn fill(gateway: Gateway) {
             *done.borrow_mut() += 1;
         });
     }
-    while *done.borrow() < SESSIONS {
-        rt::sleep(std::time::Duration::from_millis(1)).await;
+    for filled in 0..SESSIONS {
+        until("another session is filled", || *done.borrow() > filled).await;
     }
 }
 
