@@ -1,6 +1,7 @@
 //! Files that no writer makes any more. The shard of 0.7.0 wrote them over a [`FakeDisk`].
 //!
-//! A file in `testdata` is a list of `name | length u32 | content without its trailing zeros`.
+//! A file in `testdata` is a list of `name | length u32 | content without its trailing zeros`,
+//! compressed with zstd.
 
 use crate::base::codec::Take;
 use crate::effect::{FileName, Input, SegmentNumber};
@@ -19,10 +20,10 @@ pub(super) const CHATS: usize = 12;
 /// `deleted` has a receipt. In format 5, the groups have doubled.
 pub(super) fn with_checkpoint(format: u16) -> World {
     let packed: &[u8] = match format {
-        2 => include_bytes!("../../testdata/checkpoint-2.bin"),
-        3 => include_bytes!("../../testdata/checkpoint-3.bin"),
-        4 => include_bytes!("../../testdata/checkpoint-4.bin"),
-        5 => include_bytes!("../../testdata/checkpoint-5.bin"),
+        2 => include_bytes!("../../testdata/checkpoint-2.zst"),
+        3 => include_bytes!("../../testdata/checkpoint-3.zst"),
+        4 => include_bytes!("../../testdata/checkpoint-4.zst"),
+        5 => include_bytes!("../../testdata/checkpoint-5.zst"),
         _ => panic!("no checkpoint of format {format} is frozen"),
     };
     start(options(4, 1 << 20), packed)
@@ -31,18 +32,18 @@ pub(super) fn with_checkpoint(format: u16) -> World {
 /// The sessions `a` and `b` with 150 events each, in several chunks of format 1 and in the log.
 /// Each event has the text `<text of NAME>`.
 pub(super) fn with_plain_chunks() -> World {
-    start(options(1, 24 * 1024), include_bytes!("../../testdata/plain-chunks.bin"))
+    start(options(1, 24 * 1024), include_bytes!("../../testdata/plain-chunks.zst"))
 }
 
 /// 2,000 sessions, of which 100 have a block in a chunk of format 1.
 pub(super) fn with_many_sessions() -> World {
-    start(options(1, 1 << 20), include_bytes!("../../testdata/many-sessions.bin"))
+    start(options(1, 1 << 20), include_bytes!("../../testdata/many-sessions.zst"))
 }
 
 /// The second disk of a cluster's third node, with a snapshot file and no checkpoint. The snapshot
 /// has `chat-0000` with one event, `chat-0001` with 31, and the receipt of `deleted`.
 pub(super) fn disk_with_snapshot() -> FakeDisk {
-    unpack(include_bytes!("../../testdata/snapshot.bin"))
+    unpack(include_bytes!("../../testdata/snapshot.zst"))
 }
 
 /// The shard repacks nothing until it learns of more free space.
@@ -54,7 +55,8 @@ fn start(options: Options, packed: &[u8]) -> World {
 }
 
 fn unpack(packed: &[u8]) -> FakeDisk {
-    let (mut take, mut disk) = (Take(packed), FakeDisk::default());
+    let files = zstd::decode_all(packed).unwrap();
+    let (mut take, mut disk) = (Take(&files), FakeDisk::default());
     while let Some(name) = take.str() {
         let length = take.u32().unwrap() as usize;
         let mut bytes = take.bytes().unwrap().to_vec();
