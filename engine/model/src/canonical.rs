@@ -16,6 +16,9 @@ use crate::json::scan::{ANY_DEPTH, Scanner, scan};
 use crate::json::surrogates::{ESCAPE_BYTES, find_unpaired};
 use crate::limits::JSON_DEPTH_MAX;
 
+/// Space for what follows a payload in a fingerprint, so that a large form is not copied for it.
+const USUAL_REST_BYTES: usize = 256;
+
 /// Appends the canonical form of a JSON text to `out`. An unpaired surrogate stays an escape, in
 /// lower case. `None` if the text nests deeper than [`JSON_DEPTH_MAX`] or is not JSON.
 pub fn write_form(text: &str, out: &mut Vec<u8>) -> Option<()> {
@@ -49,17 +52,14 @@ impl Fingerprinter {
     /// they have the same meaning, up to the strength of 128 bits of BLAKE3. `None` as for
     /// [`write_form`].
     pub fn fingerprint(&mut self, parts: &[Part<'_>]) -> Option<[u8; 16]> {
-        let bytes = |part: &Part<'_>| match part {
-            Part::Text(text) | Part::Form(text) => text.len() + 1,
-        };
         self.form.clear();
-        self.form.reserve(parts.iter().map(bytes).sum());
         for part in parts {
             match part {
                 Part::Form(form) | Part::Text(form @ "{}") => {
                     self.form.extend_from_slice(form.as_bytes())
                 }
                 Part::Text(text) => {
+                    self.form.reserve(text.len() + USUAL_REST_BYTES);
                     self.scratch.members.clear();
                     Writer::write(text, &mut self.form, &mut self.scratch)?;
                 }

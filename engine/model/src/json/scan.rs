@@ -71,14 +71,14 @@ impl<'a> Scanner<'a> {
     }
 
     /// The text that `read` passes.
-    #[inline]
+    #[inline(always)]
     pub fn passed(&mut self, read: impl FnOnce(&mut Scanner<'a>) -> Option<()>) -> Option<&'a str> {
         let start = self.rest;
         read(self)?;
         between(self.text, start, self.rest)
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn value(&mut self) -> Option<()> {
         self.rest = after_value(self.rest, self.depth_left)?;
         Some(())
@@ -263,13 +263,12 @@ fn after_colon(rest: &[u8]) -> Option<&[u8]> {
 #[inline(always)]
 fn after_string(rest: &[u8]) -> Option<&[u8]> {
     // Most names and tokens end within eight bytes.
-    if let Some(eight) = rest.first_chunk::<8>() {
-        let plain = specials(u64::from_le_bytes(*eight)).trailing_zeros() as usize / 8;
-        if let Some([b'"', rest @ ..]) = rest.get(plain..) {
-            return Some(rest);
-        }
+    let Some(eight) = rest.first_chunk::<8>() else { return after_long_string(rest) };
+    let plain = specials(u64::from_le_bytes(*eight)).trailing_zeros() as usize / 8;
+    match rest.get(plain..)? {
+        [b'"', rest @ ..] => Some(rest),
+        unread => after_long_string(unread),
     }
-    after_long_string(rest)
 }
 
 fn after_long_string(mut rest: &[u8]) -> Option<&[u8]> {
@@ -339,12 +338,11 @@ fn is_special(byte: u8) -> bool {
 /// The number of bytes in front of the first special one.
 fn plain_bytes(text: &[u8]) -> usize {
     let mut rest = text;
-    // Most strings are names, and end here.
-    for _ in 0..2 {
-        let Some((eight, after)) = rest.split_first_chunk::<8>() else { break };
+    // Longer names end here.
+    if let Some((eight, after)) = text.split_first_chunk::<8>() {
         let special = specials(u64::from_le_bytes(*eight));
         if special != 0 {
-            return text.len() - rest.len() + special.trailing_zeros() as usize / 8;
+            return special.trailing_zeros() as usize / 8;
         }
         rest = after;
     }
