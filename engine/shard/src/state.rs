@@ -2,7 +2,6 @@
 
 pub(crate) mod append;
 pub(crate) mod archived;
-pub(crate) mod capture;
 pub(crate) mod context;
 mod creation;
 pub(crate) mod encoding;

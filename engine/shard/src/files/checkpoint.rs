@@ -1,15 +1,15 @@
-//! A checkpoint: the state of all sessions of a shard at one moment, so that earlier log segments
-//! can be recycled.
+//! A checkpoint: the state of a shard at one moment, so that earlier log segments can be recycled.
+//! Its head names the tables that hold the sessions.
 //!
 //! ```text
-//!  head frame | session frame | ... | end frame (sessions u64, magic) | zeros to a whole block
+//!  head frame | frame | ... | end frame (frames u64, magic) | zeros to a whole block
 //! ```
 //!
-//! The newest events are not in the sessions' frames. They are in the chunk that the same flush
-//! wrote. Its directory completes the sessions' extents when the checkpoint is loaded.
+//! A snapshot from another node has the same layout, but no tables: its head names one group, and
+//! its frames hold the sessions.
 //!
-//! A snapshot from another node is stored in the same format: its head names one group, and its
-//! sessions' extents are complete.
+//! So do the checkpoints of formats 2 to 5, which are only read. Their frames lack the newest
+//! events: the directory of the chunk that the same flush wrote completes the sessions' extents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,16 +33,12 @@ use crate::wal::{LogFloor, LogIdentity};
 
 const HEAD_MAGIC: &[u8; 8] = b"STARCKPT";
 const END_MAGIC: &[u8; 8] = b"STARCKND";
-/// The format that the first release reads.
+/// The oldest format.
 const FORMAT: u16 = 2;
-/// The same with flags after each group and sections after each session. Used as soon as a group
-/// has a command that the first release does not know.
-const FORMAT_LATER: u16 = 3;
-/// The same with deletions, each in a frame of its own. Used as soon as a group numbers the lives
-/// of ids.
-const FORMAT_ENDING: u16 = 4;
-/// The same with the lineage of each group, and with leftovers. Used as soon as a group has split
-/// or was dropped.
+/// The same with flags after each group and sections after each session. Format 4 adds deletions,
+/// each in a frame of its own.
+const FORMAT_FLAGS: u16 = 3;
+/// The same with the lineage of each group, and with leftovers. Snapshot files have it.
 const FORMAT_SPLIT: u16 = 5;
 /// The same with tables in place of the frames of sessions and deletions.
 const FORMAT_TABLES: u16 = 6;
@@ -50,6 +46,8 @@ const FORMAT_TABLES: u16 = 6;
 const FORMAT_SUPERSEDED: u16 = 7;
 /// The same with a snapshot file. Used only while that file replaces the sessions of a group.
 const FORMAT_REPLACING: u16 = 8;
+/// A group's first flag. Without it, an earlier release might write a checkpoint of format 2.
+const LATER_COMMANDS: u16 = 1;
 /// In place of the live bytes of a chunk that has no count.
 const UNCOUNTED: u64 = u64::MAX;
 
@@ -62,7 +60,7 @@ pub struct Head {
     pub floor: LogFloor,
     /// The last applied entry and the hard state of each group, in group order.
     pub groups: Vec<GroupMark>,
-    /// The chunk with the events that this flush moved from memory to disk, if there were any.
+    /// In formats 2 to 5, the chunk whose extents the sessions' frames lack.
     pub newest_chunk: Option<u64>,
     /// Every chunk that holds events, the newest included, ascending.
     pub chunks: Vec<u64>,
@@ -100,9 +98,6 @@ pub struct GroupMark {
     pub vote: Option<NodeId>,
     /// Its members as of the last entry applied.
     pub membership: Arc<Membership>,
-    /// Whether the group has a command that the first release does not know. If so, all its members
-    /// can decode such commands.
-    pub has_later_commands: bool,
     /// Whether the group numbers the lives of ids, from its first command on that ends sessions.
     pub numbers_lives: bool,
     /// Whether the group has left this node and its sessions were dropped. Entries after `last` do
@@ -116,40 +111,23 @@ pub struct GroupMark {
     pub lineage: Lineage,
 }
 
-impl GroupMark {
-    /// The oldest format that can hold the group.
-    fn format(&self) -> u16 {
-        match self {
-            GroupMark { lineage, is_dropped, .. } if *is_dropped || !lineage.is_empty() => {
-                FORMAT_SPLIT
-            }
-            GroupMark { has_early_changes: true, .. } => FORMAT_SPLIT,
-            GroupMark { numbers_lives: true, .. } => FORMAT_ENDING,
-            GroupMark { has_later_commands: true, .. } => FORMAT_LATER,
-            GroupMark { .. } => FORMAT,
-        }
-    }
-}
-
 /// The last entry of a group that a checkpoint covers.
 pub(crate) fn covered(marks: &[GroupMark], group: GroupId) -> u64 {
     mark_of(marks, group).map_or(0, |mark| mark.last.index.0)
 }
 
-pub(crate) fn mark_of(marks: &[GroupMark], group: GroupId) -> Option<&GroupMark> {
+fn mark_of(marks: &[GroupMark], group: GroupId) -> Option<&GroupMark> {
     marks.binary_search_by_key(&group, |mark| mark.group).ok().map(|place| &marks[place])
 }
 
 pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
     put_frame(out, |out| {
-        let least = if head.leftovers.is_empty() { FORMAT } else { FORMAT_SPLIT };
-        let least = match &head.stored {
+        let format = match &head.stored {
             Some(stored) if stored.replacing.is_some() => FORMAT_REPLACING,
             Some(stored) if stored.superseded.is_empty() => FORMAT_TABLES,
             Some(_) => FORMAT_SUPERSEDED,
-            None => least,
+            None => FORMAT_SPLIT,
         };
-        let format = head.groups.iter().map(GroupMark::format).fold(least, u16::max);
         out.put(HEAD_MAGIC);
         out.put_u16(format);
         out.put_u64(identity.log_id);
@@ -166,30 +144,24 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
             out.put_u64(mark.current_term.0);
             put_optional(out, mark.vote.map(|node| node.0));
             put_membership(out, &mark.membership);
-            if FORMAT_LATER <= format {
-                out.put_u16(
-                    u16::from(mark.has_later_commands)
-                        | u16::from(mark.numbers_lives) << 1
-                        | u16::from(mark.is_dropped) << 2
-                        | u16::from(mark.has_early_changes) << 3,
-                );
-            }
-            if FORMAT_SPLIT <= format {
-                put_lineage(out, &mark.lineage);
-            }
+            out.put_u16(
+                LATER_COMMANDS
+                    | u16::from(mark.numbers_lives) << 1
+                    | u16::from(mark.is_dropped) << 2
+                    | u16::from(mark.has_early_changes) << 3,
+            );
+            put_lineage(out, &mark.lineage);
         }
         put_optional(out, head.newest_chunk);
         out.put_u32(u32::try_from(head.chunks.len()).expect("chunks are numbered by flushes"));
         for chunk in &head.chunks {
             out.put_u64(*chunk);
         }
-        if FORMAT_SPLIT <= format {
-            out.put_u32(u32::try_from(head.leftovers.len()).expect("a shard's groups are few"));
-            for (range, chunk) in &head.leftovers {
-                out.put_u32(range.group.0);
-                out.put_u16(range.doublings.into());
-                out.put_u64(*chunk);
-            }
+        out.put_u32(u32::try_from(head.leftovers.len()).expect("a shard's groups are few"));
+        for (range, chunk) in &head.leftovers {
+            out.put_u32(range.group.0);
+            out.put_u16(range.doublings.into());
+            out.put_u64(*chunk);
         }
         head.stored.iter().for_each(|stored| put_stored(out, stored, format));
     });
@@ -353,7 +325,7 @@ fn take_mark(take: &mut Take<'_>, format: u16) -> Option<GroupMark> {
         (GroupId(take.u32()?), Term(take.counter()?), Index(take.counter()?));
     let (current_term, vote) = (Term(take.counter()?), take_optional(take)?.map(NodeId));
     let membership = Arc::new(take_membership(take)?);
-    let flags = if FORMAT_LATER <= format { take.u16()? } else { 0 };
+    let flags = if FORMAT_FLAGS <= format { take.u16()? } else { 0 };
     let known = if FORMAT_SPLIT <= format { 0b1111 } else { 0b11 };
     let lineage = if FORMAT_SPLIT <= format { take_lineage(take)? } else { Lineage::new() };
     (flags <= known).then_some(GroupMark {
@@ -362,7 +334,6 @@ fn take_mark(take: &mut Take<'_>, format: u16) -> Option<GroupMark> {
         current_term,
         vote,
         membership,
-        has_later_commands: flags & 1 != 0,
         numbers_lives: flags & 2 != 0,
         is_dropped: flags & 4 != 0,
         has_early_changes: flags & 8 != 0,

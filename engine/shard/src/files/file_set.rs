@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
-use model::ids::{GroupId, Instant, Now, SessionId};
+use model::ids::{GroupId, Instant, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 use model::packed::Pack;
 use raft::Index;
@@ -31,7 +31,6 @@ use self::space::Space;
 use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId};
 use crate::files::checkpoint::{Head, covered};
 use crate::files::file_writer::{FileState, FileWriter};
-use crate::state::machine::Machine;
 use crate::tables::table::Table;
 use crate::tables::{DAMAGED_PAGES_MAX, TableDamage};
 use crate::wal::LogIdentity;
@@ -48,7 +47,6 @@ pub(crate) struct FileSet {
     /// When the disk last completed an operation.
     pub(crate) completed_at: Instant,
     identity: LogIdentity,
-    segment_bytes: u64,
     next_number: u64,
     next_read: u64,
     open: BTreeMap<FileName, OpenFile>,
@@ -77,8 +75,6 @@ pub(crate) struct FileSet {
     /// durable: until then, a late batch of the previous run may reach the disk and refer to them.
     unnamed: Vec<FileName>,
     pub(crate) space: Space,
-    /// When the next attempt to convert the checkpoint to tables may begin.
-    pub(crate) convert_at: Instant,
     pub(crate) locks: Locks,
     pub(crate) damage: KnownDamage,
     ops: Vec<DiskOp>,
@@ -158,7 +154,6 @@ impl FileSet {
         FileSet {
             completed_at: Instant::ZERO,
             identity,
-            segment_bytes,
             next_number: newest + 1,
             next_read: FIRST_READ,
             open: BTreeMap::new(),
@@ -175,7 +170,6 @@ impl FileSet {
             erasing: None,
             unnamed,
             space: Space::new(segment_bytes),
-            convert_at: Instant::ZERO,
             locks: Locks::default(),
             damage: KnownDamage::default(),
             ops: Vec::new(),
@@ -184,16 +178,6 @@ impl FileSet {
 
     pub(crate) fn identity(&self) -> LogIdentity {
         self.identity
-    }
-
-    /// Whether the next flush writes tables. Without room for the conversion, flushes keep the
-    /// smaller, earlier format.
-    pub(crate) fn writes_tables(&self, machine: &Machine, now: Now) -> bool {
-        let needed = machine.session_bytes + self.segment_bytes;
-        machine.residency.is_converted
-            || (self.convert_at <= now.monotonic
-                && !self.space.lacks_checkpoint_room()
-                && self.space.has_free(needed))
     }
 
     pub(crate) fn take_number(&mut self) -> u64 {

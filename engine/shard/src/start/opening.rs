@@ -74,8 +74,6 @@ struct GroupLog {
     below: BTreeMap<Index, Term>,
     /// The last entry that the log records as committed.
     commit: Option<EntryId>,
-    /// See [`GroupMark::has_later_commands`].
-    has_later_commands: bool,
     /// See [`GroupMark::numbers_lives`].
     numbers_lives: bool,
     /// See [`GroupMark::is_dropped`].
@@ -123,7 +121,6 @@ impl Opening {
             log.hard_state = HardState { term: *current_term, vote: *vote };
             log.floor = mark.last;
             log.membership = Arc::clone(membership);
-            log.has_later_commands = mark.has_later_commands;
             log.numbers_lives = mark.numbers_lives;
             (log.is_dropped, log.has_early_changes) = (mark.is_dropped, mark.has_early_changes);
             self.machine.splits.set(*group, mark.lineage.clone());
@@ -302,7 +299,6 @@ impl Opening {
         if head.number != file || log.snapshot != Some(file) || log.floor != mark.last {
             return Err("the snapshot is not the one the log speaks of".to_owned());
         }
-        log.has_later_commands |= mark.has_later_commands;
         log.numbers_lives |= mark.numbers_lives;
         let (group, placement) = (mark.group, self.options.placement);
         if !self.machine.splits.is_possible(group, &mark.lineage) {
@@ -479,7 +475,6 @@ fn open_group(
     if let Some(entry) = log.commit {
         group.commit_known(entry);
     }
-    group.has_later_commands = log.has_later_commands;
     group.numbers_lives = log.numbers_lives;
     group
 }

@@ -99,7 +99,6 @@ pub(crate) fn open_tables<F: Files>(
     on_damage: OnDamage,
 ) -> Result<(), F::Error> {
     let residency = &mut machine.residency;
-    residency.is_converted = true;
     (residency.unloaded, residency.awaited) = (stored.sessions, stored.awaited);
     residency.stored_sessions = stored.sessions;
     residency.archives.clone_from(&stored.archives);

@@ -15,7 +15,6 @@ use model::stream::StreamReply;
 use raft::{EntryId, Index, Term};
 
 use crate::state::append::outcome::RecentAppends;
-use crate::state::capture::Capture;
 use crate::state::context::Context;
 use crate::state::ending::deletions::Deletions;
 use crate::state::ending::leftovers::Leftovers;
@@ -51,8 +50,6 @@ pub(crate) struct Machine {
     pub(crate) session_bytes: u64,
     /// The same bytes by owner.
     pub(crate) owners: Ledger,
-    /// Sessions that a running flush must capture before they change.
-    pub(crate) capture: Capture,
     /// Events that an archive lacks. Set once an archiver has asked.
     pub(crate) archiving: Option<Archiving>,
     /// Snapshots that must encode sessions before they change, by their numbers.
@@ -268,9 +265,6 @@ impl Machine {
         }
         let session = self.sessions.change(slot);
         session.dirty_until = flushes + 1;
-        if self.capture.number != 0 {
-            self.capture.take(id, slot, session);
-        }
         if !self.frames.is_empty() {
             self.frames.values_mut().for_each(|frames| frames.take(id, session));
         }
@@ -280,7 +274,6 @@ impl Machine {
     /// Gives a session's stored events new places. No job may have copies of the old extents.
     pub(crate) fn replace_extents(&mut self, id: &str, slot: Slot, extents: Vec<Extent>) {
         let first_seq = |extents: &[Extent]| extents.first().map(|extent| extent.first);
-        assert_eq!(self.capture.number, 0, "no flush captures the old extents");
         assert_eq!(first_seq(&extents), first_seq(&self.sessions.get(slot).extents), "seqs stay");
         assert!(extents.is_sorted_by_key(|extent| extent.first), "extents are in seq order");
 
@@ -291,7 +284,7 @@ impl Machine {
 
     /// Adds a session that a command makes: a new life of its id. A running flush omits it.
     pub(crate) fn insert_new(&mut self, id: SessionId, session: Session) -> Slot {
-        self.insert(id, Session { life: self.life, captured: self.capture.number, ..session })
+        self.insert(id, Session { life: self.life, ..session })
     }
 
     /// The number of sessions, in memory or not.
@@ -323,7 +316,6 @@ impl Machine {
     /// Installs a session from another replica's snapshot, in place of an earlier state of the same
     /// session. Its tails continue.
     pub(crate) fn install(&mut self, id: SessionId, mut session: Session) -> Slot {
-        assert!(self.capture.number == 0, "no flush looks at sessions that are replaced");
         let sent = self.frames.values().any(|frames| frames.group() == session.group);
         assert!(!sent, "no snapshot is made of sessions that are replaced");
         assert!(session.hot.is_none(), "what is taken over is on disk");

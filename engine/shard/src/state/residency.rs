@@ -35,8 +35,6 @@ use crate::tables::Tables;
 
 #[derive(Debug, Default)]
 pub(crate) struct Residency {
-    /// Whether the durable checkpoint has tables in place of sessions. So have all later ones.
-    pub(crate) is_converted: bool,
     pub(crate) tables: Tables,
     /// Whether the durable checkpoint lacks some of their superseded ranges.
     pub(crate) is_superseding: bool,

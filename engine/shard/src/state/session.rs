@@ -74,8 +74,6 @@ pub struct Session {
     pub(crate) tails: Vec<TailId>,
     /// Whether one of them wants more than payloads. They then share the JSON of each new event.
     pub(crate) has_json_tail: bool,
-    /// The last checkpoint that has captured its state; see `flush`.
-    pub(crate) captured: u64,
     /// It is dirty at least until so many flushes of records have begun. Spares a change a search.
     /// Nothing else keeps a new session in memory until its flush.
     pub(crate) dirty_until: u64,
@@ -199,7 +197,6 @@ impl Session {
             extents: Vec::new(),
             tails: Vec::new(),
             has_json_tail: false,
-            captured: 0,
             dirty_until: 0,
             is_used: false,
             lacks_forks: false,

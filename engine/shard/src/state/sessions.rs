@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
-use std::ops::{Bound, ControlFlow, Range, RangeInclusive};
+use std::ops::{Bound, Range, RangeInclusive};
 
 use model::ids::{Micros, SessionId};
 
@@ -347,22 +347,6 @@ impl Sessions {
     /// Bytes that the index for lists uses for a session.
     pub(crate) fn key_bytes(&self, slot: Slot) -> usize {
         self.names.get(slot).keys.held_bytes()
-    }
-
-    /// Visits sessions in byte order of their ids, after `cursor` or from the first, until the
-    /// visitor breaks.
-    pub(crate) fn visit(
-        &mut self,
-        cursor: Option<&str>,
-        mut visitor: impl FnMut(&SessionId, Slot, &mut Session) -> ControlFlow<()>,
-    ) {
-        let start = cursor.map(SortKey::new).map_or(Bound::Unbounded, Bound::Excluded);
-        for (_, entry) in self.index.range((start, Bound::Unbounded)) {
-            let id = &self.names.get(entry.slot).id;
-            if visitor(id, entry.slot, self.slab.get_mut(entry.slot)).is_break() {
-                return;
-            }
-        }
     }
 
     /// Sessions in byte order of their ids, after `cursor` or from the first.

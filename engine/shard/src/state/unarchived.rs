@@ -231,7 +231,7 @@ impl Machine {
         let next = self.sessions.after(after.as_ref().map(SessionId::as_str));
         let slots: Vec<Slot> = next.take(SESSIONS_PER_TURN).map(|(_, slot)| slot).collect();
         look.cursor = slots.get(SESSIONS_PER_TURN - 1).map(|it| self.sessions.id(*it).clone());
-        if look.cursor.is_none() && self.residency.is_converted {
+        if look.cursor.is_none() && !self.residency.tables.files.is_empty() {
             let is_filed = self.residency.awaited == Some(archive);
             let section = if is_filed { Section::Unarchived } else { Section::Records };
             look.walk = Some(Walk::over(KeyRange::section(section)).past_damage());

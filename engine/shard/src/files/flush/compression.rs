@@ -8,7 +8,7 @@ use model::limits::COMPRESSED_AHEAD_BYTES;
 use model::packed::Pack;
 
 use crate::files::file_set::FileSet;
-use crate::state::capture::Run;
+use crate::state::residency::changes::Run;
 use crate::state::session::Session;
 
 /// The core does the work of so many slices itself. A response of the thread takes as many turns.

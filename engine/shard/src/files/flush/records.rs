@@ -12,7 +12,7 @@ use model::ids::{ArchiveId, GroupId};
 use super::other_keys::OtherKeys;
 use super::{Flush, Stage};
 use crate::effect::FileName;
-use crate::files::checkpoint::StoredIn;
+use crate::files::checkpoint::{StoredIn, put_head};
 use crate::files::file_set::FileSet;
 use crate::files::table_writer::TableWriter;
 use crate::state::machine::Machine;
@@ -148,7 +148,7 @@ impl Records {
 impl Flush {
     /// Does a slice of work on the tables. Returns whether more can be done at once.
     pub(super) fn write_records(&mut self, machine: &mut Machine, files: &mut FileSet) -> bool {
-        let mut records = self.records.take().expect("the flush writes tables");
+        let mut records = self.records.take().expect("the checkpoint is not durable yet");
         if let Some(writer) = records.writer.take_if(|writer| writer.is_complete(files)) {
             records.tables.extend(writer.into_table(files).map(Arc::new));
         }
@@ -207,8 +207,10 @@ impl Flush {
         let mut stored = records.stored.clone();
         stored.tables = records.tables.iter().map(|table| table.mark.clone()).collect();
         stored.live_bytes.extend(self.chunk.iter().map(|chunk| Some(chunk.block_bytes())));
-        (self.head.newest_chunk, self.head.stored) = (None, Some(stored));
-        self.put_head(files);
+        self.head.stored = Some(stored);
+        self.scratch.clear();
+        put_head(&mut self.scratch, files.identity(), &self.head);
+        files.writer(self.checkpoint()).put(&self.scratch);
         self.stage = Stage::Unerased;
     }
 }

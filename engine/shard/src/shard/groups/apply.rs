@@ -158,7 +158,6 @@ impl Shard {
         counts: bool,
         now: Now,
     ) -> Applied {
-        self.groups[slot].has_later_commands |= 1 < command.format();
         self.groups[slot].numbers_lives |= command.numbers_lives();
         let Group { id: group, numbers_lives, .. } = self.groups[slot];
         let at = Place { group, term: entry.term, index: entry.index, numbers_lives };

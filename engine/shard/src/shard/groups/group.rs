@@ -139,9 +139,6 @@ pub(crate) struct Group {
     /// Whether this node assumes that it was removed from the group. It may have been disconnected
     /// when that happened, so it cannot know. Invariant: only with `leaderless_and_unwanted_since`.
     pub(crate) presumed_removed: bool,
-    /// Whether a command was applied that the first release does not know. If so, all members can
-    /// decode such commands.
-    pub(crate) has_later_commands: bool,
     /// Whether the group numbers the lives of ids: a command that ends sessions was applied.
     pub(crate) numbers_lives: bool,
     /// Where the log ended when this process had asked the other members what it may have lost. No
@@ -259,7 +256,6 @@ impl Group {
             leaderless_too_long: false,
             lagging_since: None,
             presumed_removed: false,
-            has_later_commands: false,
             numbers_lives: false,
             rejoined_at: None,
             is_expected: false,
@@ -541,7 +537,7 @@ impl Group {
         // Its sessions bring their tails along, which must end if this node is no member.
         self.was_hosted = true;
         // The entry that made it is of the newest format.
-        (self.has_later_commands, self.numbers_lives) = (true, true);
+        self.numbers_lives = true;
         self.rejoined_at = None;
     }
 
@@ -641,7 +637,6 @@ impl Group {
             current_term: hard_state.term,
             vote: hard_state.vote,
             membership: self.node.membership_applied(),
-            has_later_commands: self.has_later_commands,
             numbers_lives: self.numbers_lives,
             is_dropped: self.replica.is_dropped(),
             has_early_changes: self.replica.has_early_changes(),

@@ -191,9 +191,7 @@ fn has_left(parts: &Parts, slot: GroupSlot) -> bool {
         applied < status.last
             || 0 < parts.machine.by_group.len(group.id)
             || parts.machine.deletions.has_group(group.id)
-            || (parts.machine.residency.is_converted
-                && !group.replica.is_dropped()
-                && Index(0) < applied)
+            || (!group.replica.is_dropped() && Index(0) < applied)
     };
     let is_idle = || {
         !(group.awake || group.has_waiting() || group.has_reads())

@@ -23,8 +23,6 @@ use crate::wal::Wal;
 
 /// The least time between flushes for dirty records.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The least time between two attempts to convert the checkpoint. Each may fill the disk.
-const CONVERT_PAUSE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
@@ -62,8 +60,6 @@ impl Flushing {
         // Only events in chunks can be evicted, and packed events take long to fill the memory.
         let json_max = if files.space.is_above_bound(now) { half } else { UNFLUSHED_JSON_BYTES };
         let has_events = half <= hot.held || json_max.min(UNFLUSHED_JSON_BYTES) <= hot.json;
-        let has_records =
-            || options.has_many_dirty_records(machine) && files.writes_tables(machine, now);
         // Only a complete flush shows that there is room again, since an incomplete one removes
         // what it has written.
         files.space.lacks_checkpoint_room()
@@ -72,7 +68,7 @@ impl Flushing {
             || machine.leftovers.wants_checkpoint()
             || self.running.is_some()
             || (has_events && files.has_changes)
-            || (self.records_at <= now.monotonic && has_records())
+            || (self.records_at <= now.monotonic && options.has_many_dirty_records(machine))
     }
 
     /// Continues the flush, or begins one: the scheduler has checked that one is due.
@@ -115,12 +111,9 @@ impl Flushing {
             floor,
             groups,
             leftovers: leftovers(parts),
-            tables: parts.files.writes_tables(parts.machine, now).then(|| table_plan(parts)),
+            tables: table_plan(parts),
             replacing: unreplaced.map(|it| (it.group, it.file)),
         };
-        if plan.tables.is_some() {
-            parts.files.convert_at = now.monotonic + CONVERT_PAUSE;
-        }
         self.running = Some(Box::new(Flush::begin(parts.machine, parts.files, plan)));
         self.has_merged = parts.files.merged.is_some();
         self.records_at = now.monotonic + PAUSE;
@@ -132,8 +125,6 @@ impl Flushing {
 
 fn may_begin(parts: &Parts, now: Now) -> bool {
     parts.files.locks.is_available(Lock::Checkpoint)
-        && (!parts.files.locks.is_held(Lock::Paused)
-            || parts.files.writes_tables(parts.machine, now))
         && BatchNumber(0) < parts.wal.durable_batch()
         && parts.files.space.may_begin_checkpoint(now)
 }
@@ -172,8 +163,8 @@ fn table_plan(parts: &Parts) -> TablePlan {
 }
 
 /// Recycles segments and removes files, now that a checkpoint is durable.
-fn published(parts: &mut Parts, head: &Head, tables: Option<PublishedTables>, has_merged: bool) {
-    let replaced = tables.map_or_else(Vec::new, |tables| adopt_tables(parts, tables));
+fn published(parts: &mut Parts, head: &Head, tables: PublishedTables, has_merged: bool) {
+    let replaced = adopt_tables(parts, tables);
     assert!(has_merged || replaced.is_empty(), "only the output of a merge replaces tables");
     let Parts { files, facts, .. } = parts;
     if let Some(merged) = files.merged.take_if(|_| has_merged) {
@@ -205,7 +196,6 @@ fn adopt_tables(parts: &mut Parts, published: PublishedTables) -> Vec<FileName> 
         parts.machine.sessions.unflushed_keys.end_flush();
     }
     let residency = &mut parts.machine.residency;
-    residency.is_converted = true;
     residency.archives = archives;
     residency.is_superseding = false;
     residency.stored_sessions = sessions;

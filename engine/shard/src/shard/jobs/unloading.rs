@@ -175,7 +175,7 @@ impl Unloading {
         // While pages are read, a walk may wait for the rest of its step.
         let passing = parts.machine.residency.passing.len();
         let has_passing = (0 < passing && parts.pages.is_idle()) || PASSING_MAX < passing;
-        if !(is_due || has_passing) || !parts.machine.residency.is_converted {
+        if !(is_due || has_passing) {
             return Next::Idle;
         }
         let crowding_before = crowding_bytes(parts.options, parts.machine);

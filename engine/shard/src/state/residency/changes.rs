@@ -4,12 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
-use model::ids::SessionId;
+use model::ids::{Seq, SessionId};
 
 use super::filing::Filing;
 use super::former_filings::{Former, FormerFilings};
 use crate::base::sort_key::SortKey;
-use crate::state::capture::Run;
 use crate::state::encoding::{put_deletion, put_session};
 use crate::state::index::list_keys::Keys;
 use crate::state::machine::Machine;
@@ -52,6 +51,15 @@ pub(crate) struct Captured {
     /// Its events that are in memory.
     pub(crate) run: Option<Run>,
     pub(crate) filing: Filing,
+}
+
+/// Events `[first, last]` of a session, in memory.
+#[derive(Debug)]
+pub(crate) struct Run {
+    pub(crate) id: SessionId,
+    pub(crate) slot: Slot,
+    pub(crate) first: Seq,
+    pub(crate) last: Seq,
 }
 
 /// A record as a flush takes it.

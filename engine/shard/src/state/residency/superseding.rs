@@ -14,7 +14,6 @@ impl Machine {
     /// Each of its resident records must be replaced or removed before the next flush. No flush and
     /// no merge may be running.
     pub(crate) fn supersede(&mut self, range: HashRange) {
-        assert_eq!(self.capture.number, 0, "no flush looks at records that are superseded");
         let (splits, placement) = (&self.splits, self.splits.placement);
         let (holder, doublings) = (splits.nearest(range.group.0), splits.most());
         let doublings = doublings.max(range.doublings);

@@ -46,7 +46,6 @@ fn opened(
         current_term: promise.term,
         vote: promise.vote,
         membership,
-        has_later_commands: false,
         numbers_lives: false,
         is_dropped: false,
         has_early_changes: false,

@@ -282,6 +282,8 @@ fn a_restart_finds_contexts_as_they_were() {
 #[test]
 fn windows_grow_by_no_replacement_beyond_their_memory() {
     let mut world = World::new(4, 1 << 18);
+    // A complete flush would let windows leave memory.
+    world.disk.hold_files = true;
     let mut api = Api(&mut world, Kind::Context);
     let manual = || put(Some(config(1000, 700, Policy::Manual)));
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {

@@ -50,9 +50,6 @@ impl RecordErasure {
 impl Pass {
     /// The step after the log has moved on.
     pub(super) fn step_after_log(&mut self, parts: &Parts) -> Step {
-        if !parts.machine.residency.is_converted {
-            return Step::Memory;
-        }
         #[cfg(feature = "sabotage")]
         if parts.options.sabotage == Some(crate::base::sabotage::Sabotage::KeepEarlierRecords) {
             return Step::Memory;

@@ -29,7 +29,6 @@ pub(super) struct Download {
     is_due: bool,
     pub(super) lineage: Lineage,
     pub(super) numbers_lives: bool,
-    pub(super) has_later_commands: bool,
 }
 
 impl Incoming {
@@ -100,7 +99,6 @@ impl Incoming {
             download.lineage = lineage;
         }
         download.numbers_lives |= contents.numbers_lives;
-        download.has_later_commands |= contents.sessions.iter().any(|it| it.1.extras.is_some());
         let placement = parts.options.placement;
         let range = Some(self.snapshot_range()).filter(|range| placement.can_have_range(*range))?;
         let is_own = |(id, session): &(SessionId, Session)| {

@@ -292,7 +292,6 @@ impl Incoming {
             current_term: last.term,
             vote: None,
             membership: Arc::clone(membership),
-            has_later_commands: self.download.has_later_commands,
             numbers_lives: self.download.numbers_lives,
             // A start may find damage whose superseding no checkpoint has recorded.
             is_dropped: true,

@@ -87,8 +87,6 @@ impl Incoming {
         }
         group.replica = Replica::Replacing;
         group.needs_healing = false;
-        // So that checkpoints are written in a format that has them.
-        group.has_later_commands |= self.download.has_later_commands;
         group.numbers_lives = self.download.numbers_lives;
         let has_lost_records = self.hold.as_ref().is_some_and(Hold::has_losses);
         if has_lost_records {

@@ -114,11 +114,7 @@ impl Incoming {
             && parts.options.cache_bytes() / 3 < changed * parts.machine.record_bytes();
         if now.monotonic < self.replacement.retry_at && self.hold.is_none() {
             next = self.pause(parts, Pause::Retry);
-        } else if fills_cache
-            && self.hold.is_none()
-            && parts.files.writes_tables(parts.machine, now)
-            && !parts.files.space.no_space_to_write()
-        {
+        } else if fills_cache && self.hold.is_none() && !parts.files.space.no_space_to_write() {
             let barrier = parts.files.request_checkpoint();
             next = self.pause(parts, Pause::Checkpoint(barrier));
         }
@@ -146,8 +142,7 @@ impl Incoming {
             None => return false,
             Some(Pause::Checkpoint(_) | Pause::Retry) if is_flushing => return true,
             Some(Pause::Checkpoint(barrier)) => {
-                let has_failed = parts.files.space.lacks_checkpoint_room()
-                    || !parts.files.writes_tables(parts.machine, now);
+                let has_failed = parts.files.space.lacks_checkpoint_room();
                 if !(parts.files.has_passed(barrier) || has_failed) {
                     return true;
                 }

@@ -11,7 +11,8 @@ use super::{SECOND, chat, refused, titled};
 use crate::tests::world::{World, append, creation, id};
 
 const CHATS: usize = 1_500;
-const BUDGET_BYTES: u64 = 200_000;
+/// A crowded shard still loads a step of records, which must fit into the last quarter.
+const BUDGET_BYTES: u64 = 300_000;
 
 /// A shard two seconds after the expiry of all its chats.
 fn after_expiry() -> World {

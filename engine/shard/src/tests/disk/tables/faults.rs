@@ -285,19 +285,6 @@ fn a_damaged_record_does_not_keep_other_sessions_from_expiring() {
 }
 
 #[test]
-fn a_conversion_without_room_is_not_repeated_at_once() {
-    let mut world = frozen::with_checkpoint(3);
-    world.shard.options.session_cache_bytes = Some(3_000);
-    world.disk.full_for_files = true;
-    world.rest();
-    world.disk.full_for_files = false;
-    (0..20).for_each(|_| world.pass(SECOND));
-    assert!(world.tables().is_empty());
-    (0..60).for_each(|_| world.pass(SECOND));
-    assert!(!world.tables().is_empty());
-}
-
-#[test]
 fn a_list_names_a_damaged_session_or_fails() {
     let mut world = with_one_table(CHATS, CHATS);
     damage(&mut world, b"<of chat-0003>");
