@@ -120,6 +120,7 @@ macro_rules! without_effect {
         /// Every variable without effect, in the order of the documentation.
         pub const WITHOUT_EFFECT: &[WithoutEffect] = &[
             WithoutEffect { variable: TOKEN, notice: Notice::Debug },
+            WithoutEffect { variable: TOKEN_FILE, notice: Notice::Debug },
             WithoutEffect { variable: URL, notice: Notice::Debug },
             WithoutEffect { variable: CA_FILE, notice: Notice::Debug },
             $(WithoutEffect { variable: bare($name, $kind, $meaning), notice: Notice::$notice }),*
@@ -129,6 +130,12 @@ macro_rules! without_effect {
 
 /// The token of the commands that are clients of a server.
 pub const TOKEN: Variable = bare("STARCITE_TOKEN", Secret, "The token that client commands send.");
+/// A file with that token.
+pub const TOKEN_FILE: Variable = bare(
+    "STARCITE_TOKEN_FILE",
+    Text,
+    "A file with that token, which they read for each request. It overrides `STARCITE_TOKEN`.",
+);
 /// The server of those commands.
 pub const URL: Variable =
     bare("STARCITE_URL", Secret, "The default of `--url` in client commands.");
@@ -398,7 +405,6 @@ without_effect! {
     "STARCITE_AUTH_URL" Secret, Debug "It configures the official SDK.";
     "STARCITE_BASE_URL" Secret, Debug "It configures the official SDK.";
     "STARCITE_HOME" Text, Debug "It configures the official SDK.";
-    "STARCITE_TOKEN_FILE" Text, Debug "Only clients send tokens.";
     "PHX_SERVER" Text, Debug "`starcite serve` always serves.";
     "PHX_HOST" Text, Debug "No response contains an absolute address.";
     "RELEASE_NODE_BASENAME" Text, Warn "`NODE_NAME` names the node.";
