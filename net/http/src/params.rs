@@ -62,7 +62,7 @@ pub fn parsed<'a, T>(
 ///
 /// # Errors
 /// `InvalidParameter` unless it is that, `false` or absent.
-pub fn flag(params: &Params, name: &str) -> Result<bool, Problem> {
+pub fn flag(params: &dyn Lookup, name: &str) -> Result<bool, Problem> {
     let rule = "`true` or `false`";
     Ok(parsed(params, name, Code::InvalidParameter, rule, |it| it.parse().ok())?.unwrap_or(false))
 }

@@ -2,7 +2,7 @@
 //! end.
 
 use std::pin::pin;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::Problem;
 pub use model::api::Place;
@@ -11,7 +11,10 @@ use model::call::{self, Events};
 use model::error::Code;
 use model::ids::{Micros, Seq};
 use model::life::Life;
-use model::limits::{BLOCKS_PER_REPLY, PAGE_LIMIT_MAX, TAIL_WINDOW_BYTES};
+use model::limits::{
+    BLOCKS_PER_REPLY, CHANNEL_JOIN_SECONDS, PAGE_BYTES_MAX, PAGE_LIMIT_MAX, SERVED_READ_MS,
+    TAIL_WINDOW_BYTES,
+};
 use model::packed::Block;
 use runtime::{reactor, rt};
 
@@ -22,8 +25,16 @@ use crate::view::{End, Scan, View, Wanted};
 
 /// Blocks in the first reply to a scan. Each further reply doubles the scan's blocks.
 const FIRST_BLOCKS: u32 = 2;
-/// Pages that are read at most, to find where a tail begins.
-const PAGES_BEFORE_TAIL: usize = 10;
+/// The time after which a [long](Scan::is_long) scan ends. A short one has no such limit, so that a
+/// slow archive does not shorten ordinary pages.
+const LONG_SCAN: Duration = Duration::from_secs(1);
+/// How long a tail searches for its last events.
+const SEARCH: Duration = Duration::from_secs(5);
+const _: () = assert!(SEARCH.as_secs() + LONG_SCAN.as_secs() < CHANNEL_JOIN_SECONDS);
+/// The same at a replica. If it declined the read as too slow, the client's node would start over.
+const DELEGATED_SEARCH: Duration = Duration::from_secs(3);
+const _: () =
+    assert!(DELEGATED_SEARCH.as_millis() + DELEGATED_SCAN.as_millis() < SERVED_READ_MS as u128);
 /// How long a delegated tail waits for its backlog, which may be in a slow archive.
 const DELEGATED_SCAN: Duration = Duration::from_secs(1);
 
@@ -59,8 +70,8 @@ impl PageQuery {
         let PageQuery { place, wanted, shown, bytes_max, view, created_at } = self;
         let life = life::find(reader, created_at).await?;
         let source = Source::new(reader, &life, &view, wanted);
-        let mut page =
-            source.page(place, Wanted { events: wanted as usize, bytes: bytes_max }).await?;
+        let Scanned { mut page, .. } =
+            source.scan(place, Wanted { events: wanted as usize, bytes: bytes_max }).await?;
         page.truncate(shown);
         Ok((page, life))
     }
@@ -107,38 +118,6 @@ impl Page {
 }
 
 impl PageRequest {
-    /// The cursor behind which the last `count` events follow that a view shows. Fewer follow where
-    /// they are too far back.
-    ///
-    /// # Errors
-    /// The shard's refusal.
-    pub(crate) async fn cursor_before_last(
-        reader: &Reader<'_>,
-        life: &Life,
-        count: u32,
-        view: &View,
-    ) -> Result<Seq, Problem> {
-        if view.is_of_all() || count == 0 {
-            let row = reader.ask(life.call(call::session(life.session.clone()))).await?;
-            return Ok(Seq(row.last_seq.0.saturating_sub(count.into())));
-        }
-        let mut missing = count.min(PAGE_LIMIT_MAX);
-        let mut place = Place::Newest;
-        for _ in 0..PAGES_BEFORE_TAIL {
-            let page =
-                PageRequest { life: life.clone(), place, limit: missing, view: view.clone() };
-            let Page { events, previous_cursor, .. } = page.read(reader).await?;
-            let Some(first) = previous_cursor else { return Ok(Seq(0)) };
-            place = Place::Before(first);
-            missing -= u32::try_from(events.len()).expect("a page has a limit");
-            if missing == 0 {
-                break;
-            }
-        }
-        let Place::Before(first) = place else { return Ok(Seq(0)) };
-        Ok(Seq(first.0 - 1))
-    }
-
     /// Reads the page from a replica of the session.
     ///
     /// # Errors
@@ -146,7 +125,52 @@ impl PageRequest {
     pub async fn read(self, reader: &Reader<'_>) -> Result<Page, Problem> {
         let PageRequest { life, place, limit, view } = self;
         let wanted = Wanted { events: limit as usize, bytes: usize::MAX };
-        Source::new(reader, &life, &view, limit).page(place, wanted).await
+        Ok(Source::new(reader, &life, &view, limit).scan(place, wanted).await?.page)
+    }
+}
+
+/// The cursor after which a view shows its last `count` events. It is 0 if the search takes too
+/// long: the reader then gets too many events, but never too few.
+///
+/// # Errors
+/// The shard's refusal.
+pub(crate) async fn cursor_before_last(
+    reader: &Reader<'_>,
+    life: &Life,
+    count: u32,
+    view: &View,
+) -> Result<Seq, Problem> {
+    // This step also waits for a leader, which must not use up the search's time.
+    let last_seq = reader.ask(life.call(call::session(life.session.clone()))).await?.last_seq;
+    if view.is_of_all() || count == 0 {
+        return Ok(Seq(last_seq.0.saturating_sub(count.into())));
+    }
+
+    let _permit = reader.hold_tail()?;
+    let time = if reader.is_delegated() { DELEGATED_SEARCH } else { SEARCH };
+    let search = pin!(search_last(reader, life, count, view));
+    rt::timeout(time, search).await.unwrap_or(Ok(Seq(0)))
+}
+
+async fn search_last(
+    reader: &Reader<'_>,
+    life: &Life,
+    count: u32,
+    view: &View,
+) -> Result<Seq, Problem> {
+    let mut missing = count as usize;
+    let mut place = Place::Newest;
+    loop {
+        let wanted = Wanted { events: missing.min(PAGE_LIMIT_MAX as usize), bytes: usize::MAX };
+        let Scanned { page, is_in_join } =
+            Source::new(reader, life, view, PAGE_LIMIT_MAX).scan(place, wanted).await?;
+        let Some(first) = page.previous_cursor else { return Ok(Seq(0)) };
+        // The next page may have the beginning of the oldest event, and counts it then.
+        missing -= page.events.len() - usize::from(is_in_join);
+        if missing == 0 {
+            return Ok(Seq(first.0 - 1));
+        }
+        place = Place::Before(first);
     }
 }
 
@@ -171,16 +195,18 @@ pub(crate) async fn backlog(
     let _permit = reader.hold_tail()?;
     // A replay would send another node the events that the view hides.
     let events = reader.is_delegated().then_some(PAGE_LIMIT_MAX);
-    let source = Source { events, last, ..Source::new(reader, life, view, PAGE_LIMIT_MAX) };
+    // A long scan must end before the timeout, which would discard its events.
+    let time = if reader.is_delegated() { DELEGATED_SCAN / 2 } else { LONG_SCAN };
+    let source = Source { events, last, time, ..Source::new(reader, life, view, PAGE_LIMIT_MAX) };
     let bytes = usize::try_from(TAIL_WINDOW_BYTES).expect("the window is small");
     let wanted = Wanted { events: PAGE_LIMIT_MAX as usize, bytes };
-    let scan = pin!(source.page(Place::After(cursor), wanted));
+    let scan = pin!(source.scan(Place::After(cursor), wanted));
     let page = match reader.is_delegated() {
         true => rt::timeout(DELEGATED_SCAN, scan).await,
         false => Some(scan.await),
     };
     let Some(page) = page else { return Ok(none) };
-    match page {
+    match page.map(|scanned| scanned.page) {
         Ok(Page { events, last_seq, next_cursor, .. }) => {
             Ok(Backlog { events, cursor: next_cursor.unwrap_or(last_seq).max(cursor) })
         }
@@ -229,23 +255,38 @@ struct Source<'a> {
     last: Option<Seq>,
     /// Blocks that were requested so far.
     blocks: u32,
+    /// The time after which a long scan ends.
+    time: Duration,
+}
+
+/// The result of a scan.
+struct Scanned {
+    page: Page,
+    /// Whether the page's farthest event may lack parts that the scan did not reach.
+    is_in_join: bool,
 }
 
 impl<'a> Source<'a> {
     fn new(reader: &'a Reader<'a>, life: &'a Life, view: &'a View, limit: u32) -> Self {
         let events = Some(if view.is_of_all() { limit } else { PAGE_LIMIT_MAX });
-        Source { reader, life, view, events, last: None, blocks: 0 }
+        Source { reader, life, view, events, last: None, blocks: 0, time: LONG_SCAN }
     }
 
-    async fn page(mut self, place: Place, wanted: Wanted) -> Result<Page, Problem> {
+    async fn scan(mut self, place: Place, wanted: Wanted) -> Result<Scanned, Problem> {
         let Source { life, view, .. } = self;
         let end = if matches!(place, Place::After(_)) { End::Back } else { End::Front };
         let mut scan = Scan::new(view, end, wanted, pause);
         let mut next = place;
         let mut newest = None;
         let mut last_seq = Seq(0);
+        let deadline = Instant::now() + self.time;
         loop {
-            let (mut blocks, seen) = self.read(next).await?;
+            let reply = match scan.is_long() {
+                // Boxed, so that other pages keep no room for the timer.
+                true => Box::pin(self.read_before_deadline(next, deadline)).await,
+                false => Some(self.read(next).await?),
+            };
+            let Some((mut blocks, seen)) = reply else { break };
             last_seq = last_seq.max(seen);
             if let Some(last) = self.last {
                 blocks = blocks.into_iter().filter_map(|it| it.within(Seq(1)..=last)).collect();
@@ -270,6 +311,7 @@ impl<'a> Source<'a> {
             };
         }
         let is_full = scan.is_full();
+        let is_in_join = !is_full && scan.is_in_join();
         let reached = scan.reached;
         let selection = &mut scan.selection;
         let count = selection.len() - usize::from(is_full);
@@ -292,7 +334,19 @@ impl<'a> Source<'a> {
             },
         };
         selection.truncate(count, end);
-        Ok(Page::new(scan.into_events().await, place, last_seq, looked))
+        let page = Page::new(scan.into_events().await, place, last_seq, looked);
+        Ok(Scanned { page, is_in_join })
+    }
+
+    /// `None` if the read is late or fails. The page then ends with what it has, and the request
+    /// for the next one reports a lasting failure.
+    async fn read_before_deadline(
+        &mut self,
+        place: Place,
+        deadline: Instant,
+    ) -> Option<(Vec<Block>, Seq)> {
+        let time_left = deadline.checked_duration_since(Instant::now())?;
+        rt::timeout(time_left, self.read(place)).await?.ok()
     }
 
     /// The blocks at a place, ascending, and the session's last seq.
@@ -322,12 +376,21 @@ impl<'a> Source<'a> {
             Place::Before(_) | Place::Newest => {
                 let before = if let Place::Before(seq) = place { Some(seq) } else { None };
                 let Newest { events, last_seq } = newest(reader, life, before, limit).await?;
+                self.events = Some(fitting_limit(&events));
                 (events, last_seq)
             }
         };
         let block = (!events.is_empty()).then_some(Block::Plain(events));
         Ok((block.into_iter().collect(), last_seq))
     }
+}
+
+/// How many events like these fill half a reply. If a reply cannot hold them all, [`newest`] has to
+/// read them again.
+fn fitting_limit(events: &[Event]) -> u32 {
+    let bytes: usize = events.iter().map(Event::json_bytes).sum();
+    let count = PAGE_BYTES_MAX / 2 * events.len() / bytes.max(1);
+    u32::try_from(count).unwrap_or(u32::MAX).clamp(1, PAGE_LIMIT_MAX)
 }
 
 /// Events that end at a place.

@@ -15,7 +15,7 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 use http::Problem;
-use http::params::Lookup;
+use http::params::{Lookup, flag};
 use join::Join;
 use layout::Layout;
 use model::api::Event;
@@ -36,8 +36,12 @@ const NAMES_MAX: usize = 64;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
     /// The wanted types; none for all.
-    types: Vec<TypeFilter>,
+    types: Box<[TypeFilter]>,
+    /// Types that are hidden even if they are wanted.
+    excluded_types: Box<[TypeFilter]>,
     join: Option<Join>,
+    /// Whether a join continues past hidden events.
+    joins_across: bool,
     /// Whether the payload is shown alone.
     is_payload: bool,
     /// The runs whose events are shown; `None` for every event.
@@ -57,6 +61,22 @@ enum TypeFilter {
     BeginsWith(Box<str>),
 }
 
+impl TypeFilter {
+    fn new(name: Box<str>) -> TypeFilter {
+        match name.strip_suffix('*') {
+            Some(begin) => TypeFilter::BeginsWith(begin.into()),
+            None => TypeFilter::Is(name),
+        }
+    }
+
+    fn matches(&self, kind: &[u8]) -> bool {
+        match self {
+            TypeFilter::Is(name) => name.as_bytes() == kind,
+            TypeFilter::BeginsWith(begin) => kind.starts_with(begin.as_bytes()),
+        }
+    }
+}
+
 impl View {
     /// Reads the view's parameters.
     ///
@@ -74,15 +94,12 @@ impl View {
             }
             Err(Problem::field(Code::InvalidParameter, name, Some(&value.to_string()), rule))
         };
-        let types = names(
-            "types",
-            ',',
-            "types with commas between them; `*` at the end stands for any rest",
-        )?;
-        let types = types.into_iter().map(|name| match name.strip_suffix('*') {
-            Some(begin) => TypeFilter::BeginsWith(begin.into()),
-            None => TypeFilter::Is(name),
-        });
+        let filters = |name: &str| -> Result<Box<[TypeFilter]>, Problem> {
+            let rule = "types with commas between them; `*` at the end stands for any rest";
+            Ok(names(name, ',', rule)?.into_iter().map(TypeFilter::new).collect())
+        };
+        let types = filters("types")?;
+        let excluded_types = filters("exclude_types")?;
         let join = names(
             "join",
             '.',
@@ -96,9 +113,11 @@ impl View {
         if let Some(path) = ignored.iter().find(|path| !is_path(path)) {
             return Err(Problem::field(Code::InvalidParameter, "join_ignore", Some(path), rule));
         }
-        if join.is_empty() && !ignored.is_empty() {
-            let rule = "given with `join_ignore`";
-            return Err(Problem::field(Code::InvalidParameter, "join", None, rule));
+        let joins_across = flag(params, "join_across")?;
+        if join.is_empty() && (joins_across || !ignored.is_empty()) {
+            let option = if joins_across { "join_across" } else { "join_ignore" };
+            let rule = format!("given with `{option}`");
+            return Err(Problem::field(Code::InvalidParameter, "join", None, &rule));
         }
         let join = (!join.is_empty()).then(|| Join::new(join, &ignored));
         let is_payload = match params.lookup("view") {
@@ -114,7 +133,7 @@ impl View {
                 ));
             }
         };
-        Ok(View { types: types.collect(), join, is_payload, runs: None })
+        Ok(View { types, excluded_types, join, joins_across, is_payload, runs: None })
     }
 
     /// The payloads of runs.
@@ -125,8 +144,8 @@ impl View {
     /// Whether some events may be hidden. Readers skip every filter unless this says so, so a new
     /// field does not compile until it is named here.
     fn has_filter(&self) -> bool {
-        let View { types, runs, join: _, is_payload: _ } = self;
-        !types.is_empty() || runs.is_some()
+        let View { types, excluded_types, runs, join: _, joins_across: _, is_payload: _ } = self;
+        !types.is_empty() || !excluded_types.is_empty() || runs.is_some()
     }
 
     /// Whether every event is shown by itself.
@@ -152,13 +171,18 @@ impl View {
 
     /// The same without parsing; `None` if the event's outline does not tell.
     fn wants_known(&self, event: &Event) -> Option<bool> {
+        if !self.has_filter() {
+            return Some(true);
+        }
         let kind = event.known_type().filter(|kind| !kind.contains(&b'\\'))?;
-        let is_of_runs = match self.runs {
-            None => true,
-            Some(_) if kind.starts_with(b"run.") => return None,
-            Some(runs) => [Runs::All, Runs::One(event.known_run()?)].contains(&runs),
-        };
-        Some(is_of_runs && self.wants_type(kind))
+        if !self.wants_type(kind) {
+            return Some(false);
+        }
+        match self.runs {
+            None => Some(true),
+            Some(_) if kind.starts_with(b"run.") => None,
+            Some(runs) => Some([Runs::All, Runs::One(event.known_run()?)].contains(&runs)),
+        }
     }
 
     /// Whether the view needs more of an event's envelope than its type.
@@ -167,11 +191,9 @@ impl View {
     }
 
     fn wants_type(&self, kind: &[u8]) -> bool {
-        self.types.is_empty()
-            || self.types.iter().any(|filter| match filter {
-                TypeFilter::Is(name) => name.as_bytes() == kind,
-                TypeFilter::BeginsWith(begin) => kind.starts_with(begin.as_bytes()),
-            })
+        let matches = |filter: &TypeFilter| filter.matches(kind);
+        (self.types.is_empty() || self.types.iter().any(matches))
+            && !self.excluded_types.iter().any(matches)
     }
 
     fn wants(&self, fields: &JsonFields<'_>) -> bool {
@@ -292,7 +314,7 @@ pub(crate) struct Selection<'a> {
     bytes: usize,
 }
 
-/// One event that is shown, made of one or more that follow each other.
+/// One event that is shown, made of one or more. No other shown event lies between them.
 #[derive(Debug)]
 struct Shown {
     /// The last of them, whose members count.
@@ -354,16 +376,14 @@ impl<'a> Selection<'a> {
         self.bytes += new.bytes;
         if end == End::Back {
             return match self.shown.back_mut() {
-                Some(before) if before.joins(&new, self.view.join.as_ref()) => {
+                Some(before) if before.joins(&new, self.view) => {
                     self.bytes -= before.bytes_around_text();
                     before.append(new);
                 }
                 Some(_) | None => self.shown.push_back(new),
             };
         }
-        if let Some(behind) =
-            self.shown.pop_front_if(|behind| new.joins(behind, self.view.join.as_ref()))
-        {
+        if let Some(behind) = self.shown.pop_front_if(|behind| new.joins(behind, self.view)) {
             self.bytes -= new.bytes_around_text();
             new.append(behind);
         }
@@ -382,8 +402,7 @@ impl<'a> Selection<'a> {
         if self.view.needs_outlines() {
             event.find_outline();
         }
-        let is_wanted =
-            if self.view.is_of_all() { Some(true) } else { self.view.wants_known(&event) };
+        let is_wanted = self.view.wants_known(&event);
         if is_wanted == Some(false) {
             return None;
         }
@@ -468,8 +487,8 @@ impl Shown {
     }
 
     /// Whether another one behind this one continues it.
-    fn joins(&self, behind: &Shown, join: Option<&Join>) -> bool {
-        let (Some(own), Some(other), Some(join)) = (&self.joint, &behind.joint, join) else {
+    fn joins(&self, behind: &Shown, view: &View) -> bool {
+        let (Some(own), Some(other), Some(join)) = (&self.joint, &behind.joint, &view.join) else {
             return false;
         };
         // The bound gives way rather than part the halves of a surrogate pair.
@@ -478,7 +497,7 @@ impl Shown {
             let rest = own.rest(join, &self.last);
             rest.is_some() && rest == other.rest(join, &behind.last)
         };
-        self.last.seq.next() == behind.first
+        (view.joins_across || self.last.seq.next() == behind.first)
             && own.writer == other.writer
             && self.bytes_with(behind) <= bytes_max
             && (own.around(&self.last) == other.around(&behind.last) || has_same_rest())

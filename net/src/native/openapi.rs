@@ -68,7 +68,17 @@ pub(crate) fn event_stream_parameters() -> Vec<Value> {
     let cursors = "Whether a cursor without an event comes as the event `cursor`, which Firefox \
                    and Safari need to resume";
     let cursors = parameter("cursor_events", cursors, &boolean());
-    [types(), join(), view(), join_ignore(), last_event_id(), cursors].map(for_events_alone).into()
+    let parameters = [
+        types(),
+        join(),
+        view(),
+        join_ignore(),
+        last_event_id(),
+        cursors,
+        exclude_types(),
+        join_across(),
+    ];
+    parameters.map(for_events_alone).into()
 }
 
 fn view() -> Value {
@@ -100,6 +110,11 @@ pub(crate) fn types() -> Value {
     parameter("types", description, &text())
 }
 
+pub(crate) fn exclude_types() -> Value {
+    let description = "Hides events of these types, even if `types` names them; the same syntax";
+    parameter("exclude_types", description, &text())
+}
+
 pub(crate) fn life() -> Value {
     let description = "The `created_at` of the session: a later one with the same id is refused";
     parameter("created_at", description, &time())
@@ -114,6 +129,11 @@ pub(crate) fn join_ignore() -> Value {
     let description =
         "With `join`: more members that may differ, as paths with commas between them";
     parameter("join_ignore", description, &text())
+}
+
+pub(crate) fn join_across() -> Value {
+    let description = "With `join`: whether events are joined across those that are not shown";
+    parameter("join_across", description, &boolean())
 }
 
 /// The text in which joined events differ.

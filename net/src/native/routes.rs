@@ -15,15 +15,15 @@ use sessions::openapi::{Details, count, from_to, parameter};
 use sessions::{Client, Input, Route};
 
 use crate::native::openapi::{
-    after, deletion_parameters, event_stream_parameters, join, join_ignore, last, last_event_id,
-    life, list_parameters, run, socket_parameters, types,
+    after, deletion_parameters, event_stream_parameters, exclude_types, join, join_across,
+    join_ignore, last, last_event_id, life, list_parameters, run, socket_parameters, types,
 };
 use crate::native::{changes_stream, create, delete, events, pipe, runs, session, tail, token};
 use crate::operator::Operator;
 
 // Operation, method, path, access, action in the audit trail, summary. The most frequent first.
 sessions::routes! {
-    AppendEvents POST "/v1/sessions/{id}/append" Append SessionAppend
+    AppendEvents POST "/v1/sessions/{id}/append" Post SessionAppend
         "Append one event, or a batch of events";
     ReadEvents GET "/v1/sessions/{id}/events" Read SessionRead "Read a page of events";
     FollowSession GET "/v1/sessions/{id}/tail" Read SessionRead
@@ -194,6 +194,8 @@ pub(super) fn details(operation: Operation) -> Details {
                     "Bytes of events at most, unless the page has only one",
                     &from_to(1, u32::MAX.into()),
                 ),
+                exclude_types(),
+                join_across(),
             ])
             .undescribed_parameters(&["view"])
             .errors(&[
@@ -286,6 +288,8 @@ pub(super) fn details(operation: Operation) -> Details {
                 life(),
                 join_ignore(),
                 last_event_id(),
+                exclude_types(),
+                join_across(),
             ])
             .unread_parameters(OF_POLYFILLS)
             // TanStack AI's `joinRun` adds the first two. The stream always has payloads alone.

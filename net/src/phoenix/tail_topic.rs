@@ -64,9 +64,15 @@ impl Params {
                 Start::Last(last.ok_or(Code::InvalidParameter)?)
             }
         };
-        // Every parameter of a view is a text, so it refuses `null` as it would any other value.
+        // A view reads only texts, so it refuses `null` as it would any other value.
         let texts = payload.iter().filter(|(name, _)| *name != "view");
-        let texts = texts.map(|(name, value)| (name.to_string(), Value::from(value.as_str())));
+        let texts = texts.map(|(name, value)| {
+            let text = match value.text() {
+                flag @ ("true" | "false") if *name == "join_across" => Value::from(flag),
+                _ => Value::from(value.as_str()),
+            };
+            (name.to_string(), text)
+        });
         let (view, view_params) =
             ReadParams::record(&texts.collect(), View::read).map_err(|problem| problem.code())?;
         let time = |time: &Json<'_>| time.as_str()?.parse().ok();

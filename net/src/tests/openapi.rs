@@ -30,7 +30,7 @@ fn is_of(schema: &Value, name: &str) -> bool {
 #[test]
 fn clients_can_be_generated_from_each_description() {
     let documents: Vec<_> = ROUTES.iter().filter_map(|row| description(row.operation)).collect();
-    assert_eq!(documents.len(), 4);
+    assert_eq!(documents.len(), 5);
     for document in documents {
         check_for_generators(&serde_json::from_slice(&document).expect("it is JSON"));
     }
@@ -124,7 +124,9 @@ fn readers_find_the_newest_events_in_the_description() {
             "join",
             "created_at",
             "join_ignore",
-            "max_bytes"
+            "max_bytes",
+            "exclude_types",
+            "join_across"
         ]
     );
     assert_eq!(
@@ -140,7 +142,9 @@ fn readers_find_the_newest_events_in_the_description() {
             "view",
             "join_ignore",
             "lastEventId",
-            "cursor_events"
+            "cursor_events",
+            "exclude_types",
+            "join_across"
         ]
     );
     let page = &document["components"]["schemas"]["EventPage"]["properties"];

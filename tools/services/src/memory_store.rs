@@ -110,6 +110,8 @@ struct Inner {
     denied_method: Option<&'static str>,
     /// See [`MemoryStore::delay_writes`].
     write_delay: Duration,
+    /// See [`MemoryStore::delay_reads`].
+    read_delay: Duration,
     client_ports: HashSet<u16>,
     hold: Hold,
     /// Requests that wait for their release.
@@ -235,6 +237,11 @@ impl MemoryStore {
         self.inner().write_delay = delay;
     }
 
+    /// The same for each read.
+    pub fn delay_reads(&self, delay: Duration) {
+        self.inner().read_delay = delay;
+    }
+
     /// The content of an object.
     pub fn body(&self, path: &str) -> Option<Vec<u8>> {
         self.inner().objects.get(path).map(|(body, _)| body.clone())
@@ -325,8 +332,12 @@ impl MemoryStore {
             let error = format!("<Error><Code>{code}</Code><Message>{token}</Message></Error>");
             Response::new(status, error)
         };
-        if request.method == "PUT" && request.target.contains("/v1/") {
-            let delay = self.inner().write_delay;
+        if request.target.contains("/v1/") {
+            let delay = match &*request.method {
+                "PUT" => self.inner().write_delay,
+                "GET" => self.inner().read_delay,
+                _ => Duration::ZERO,
+            };
             std::thread::sleep(delay);
         }
         let mut inner = self.inner();

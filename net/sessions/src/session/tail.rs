@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Start;
 use crate::client::{Outcome, ReadKind, ReadParams, Reader};
-use crate::events_page::{PageRequest, backlog};
+use crate::events_page::{backlog, cursor_before_last};
 use crate::life;
 use crate::view::View;
 
@@ -49,9 +49,7 @@ impl TailRequest {
         let life = life::find(reader, self.created_at).await?;
         let cursor = match self.start {
             Start::After(cursor) => cursor,
-            Start::Last(count) => {
-                PageRequest::cursor_before_last(reader, &life, count, &view).await?
-            }
+            Start::Last(count) => cursor_before_last(reader, &life, count, &view).await?,
         };
         open_after(reader, &life, &view, cursor, None).await
     }

@@ -1,5 +1,6 @@
 //! A scan of packed blocks shows the same as a selection of their events, one by one.
 
+use bytes::Bytes;
 use futures_lite::future::block_on;
 use http::params;
 use model::api::Event;
@@ -13,7 +14,10 @@ use proptest::sample::select;
 use super::stored_events;
 use crate::view::{End, Runs, Scan, Selection, View, Wanted};
 
-const QUERIES: [&str; 6] = [
+const QUERIES: [&str; 9] = [
+    "exclude_types=tool.*",
+    "join=text&join_across=true&types=delta",
+    "join=text&join_across=true&exclude_types=message",
     "types=message",
     "types=delta,tool.*",
     "join=text",
@@ -136,6 +140,40 @@ fn rows_are_not_joined_across_a_member_whose_sample_has_an_escape() {
         .into_iter()
         .for_each(|it| block_on(scan.add(it)).unwrap());
     assert_eq!(block_on(scan.into_events()), events);
+}
+
+#[test]
+fn shown_and_hidden_events_have_separate_bounds() {
+    // Each letter is the type of an event of a little less than 1 MiB.
+    let hidden = |count: usize| "h".repeat(count);
+    for (types, query, wanted, expected) in [
+        // The results are the events shown, the events passed, and whether a join is open.
+        ("s".repeat(20), "types=s", 99, (8, 8, false)),
+        ("s".repeat(20), "join=text", 99, (8, 8, false)),
+        ("hhhs".repeat(20), "types=s", 99, (8, 35, false)),
+        (hidden(100) + "s", "exclude_types=h", 99, (1, 101, false)),
+        (hidden(200), "exclude_types=h", 99, (0, 129, false)),
+        // A complete page does not search far for the next event.
+        (format!("s{}", hidden(50)), "types=s", 1, (1, 9, false)),
+        (format!("s{}", hidden(50)), "types=s&join=text", 1, (1, 9, false)),
+        (format!("s{}", hidden(200)), "types=s&join=text&join_across=true", 1, (1, 130, true)),
+    ] {
+        let view = View::read(&params::decode(query).unwrap()).ok().unwrap();
+        let text = "x".repeat(1024 * 1024 - 1_000);
+        let json = |kind| format!(r#"{{"seq":1,"type":"{kind}","payload":{{"text":"{text}"}}}}"#);
+        let [shown, hidden] = ['s', 'h'].map(|kind| Bytes::from(json(kind)));
+        for end in [End::Front, End::Back] {
+            let seqs = end.in_order((1..=types.len() as u64).map(Seq).collect());
+            let mut scan = scan(&view, end, wanted);
+            for (seq, kind) in seqs.iter().zip(types.chars()) {
+                let event = Event::new(*seq, if kind == 's' { &shown } else { &hidden }.clone());
+                block_on(scan.add(Block::Plain(vec![event]))).unwrap();
+            }
+            let passed = 1 + seqs.iter().position(|seq| Some(*seq) == scan.reached).unwrap();
+            let found = (scan.selection.len(), passed, scan.is_in_join());
+            assert_eq!(found, expected, "{query} {end:?}");
+        }
+    }
 }
 
 #[test]

@@ -55,6 +55,46 @@ fn types_are_chosen_by_name_or_beginning() {
 }
 
 #[test]
+fn excluded_types_are_hidden_even_if_they_are_wanted() {
+    let members = [
+        r#""type":"message","payload":1"#,
+        r#""type":"tool.result","payload":2"#,
+        r#""type":"tool.output","payload":3"#,
+        r#""type":"tool\u002eoutput","payload":4"#,
+    ];
+    check("exclude_types=tool.*&view=payload", &members, &expect!["1: 1"]);
+    check("types=tool.*&exclude_types=other,tool.output&view=payload", &members, &expect!["2: 2"]);
+    check("exclude_types=*", &members, &expect![""]);
+}
+
+#[test]
+fn a_join_crosses_hidden_events_only_on_request_and_never_shown_ones() {
+    let members = [
+        r#""type":"a","payload":{"text":"1"}"#,
+        r#""type":"b","payload":{"text":"x"}"#,
+        r#""type":"a","payload":{"text":"2"}"#,
+        r#""type":"message","payload":0"#,
+        r#""type":"a","payload":{"text":"3"}"#,
+    ];
+    check(
+        "exclude_types=b&join=text&join_across=true",
+        &members,
+        &expect![[r#"
+        3: {"first_seq":1,"seq":3,"type":"a","payload":{"text":"12"}}
+        4: {"seq":4,"type":"message","payload":0}
+        5: {"seq":5,"type":"a","payload":{"text":"3"}}"#]],
+    );
+    check(
+        "types=a&join=text&join_across=false&view=payload",
+        &members,
+        &expect![[r#"
+        1: {"text":"1"}
+        3: {"text":"2"}
+        5: {"text":"3"}"#]],
+    );
+}
+
+#[test]
 fn neighbours_that_differ_in_one_text_are_joined() {
     let members = [
         r#""type":"d","payload":{"i":1,"text":"a\n"},"actor":"x","producer_id":"p","producer_seq":1"#,
@@ -185,6 +225,10 @@ fn what_cannot_be_read_is_refused() {
     }
     for query in
         ["types=", "types=a,", "types[]=a", "join=", "join=a..b", "join[a]=b", "view=", "view=all"]
+    {
+        assert_eq!(read(query), Err(Code::InvalidParameter), "{query}");
+    }
+    for query in ["exclude_types=", "exclude_types=a,", "join_across=true", "join=t&join_across=1"]
     {
         assert_eq!(read(query), Err(Code::InvalidParameter), "{query}");
     }

@@ -3,6 +3,8 @@
 //! The view judges lanes and loose events by the types in their envelopes, and never builds the
 //! hidden ones. Rows that differ only in the joined text and in ignored members are joined from
 //! their values, without their JSON. A lane's sample is parsed once for all its rows.
+//!
+//! Only shown events count towards the page's size. Hidden ones have a bound of their own.
 
 use std::ops::Range;
 
@@ -18,6 +20,8 @@ use super::layout::Layout;
 use super::{End, JOINED_BYTES_MAX, Joint, Selection, Shown, View};
 use crate::json::JsonFields;
 
+/// Bytes of hidden events after which a scan ends.
+const HIDDEN_BYTES_MAX: usize = 16 * PAGE_BYTES_MAX;
 /// Rows that are built together, where they cannot all be joined.
 const PART_ROWS: usize = 32;
 /// A selection of this length gets room for its page. Later growth would copy too much at once.
@@ -55,9 +59,13 @@ pub(crate) struct Scan<'a, P> {
     pause: P,
     /// Since the last pause.
     work: usize,
-    /// Bytes that were unpacked.
-    bytes: usize,
+    /// Bytes that were unpacked for shown events.
+    shown_bytes: usize,
+    /// All other bytes that were read.
+    hidden_bytes: usize,
     is_spent: bool,
+    /// Whether the event that did not fit into the page does not join the outermost one.
+    is_join_complete: bool,
     decompressor: Decompressor,
     stamps: Stamps,
 }
@@ -114,8 +122,10 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
             wanted,
             pause,
             work: 0,
-            bytes: 0,
+            shown_bytes: 0,
+            hidden_bytes: 0,
             is_spent: false,
+            is_join_complete: false,
             decompressor: Decompressor::default(),
             stamps: Stamps::default(),
         }
@@ -128,9 +138,27 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         self.wanted.events < count || (1 < count && self.wanted.bytes < self.selection.bytes)
     }
 
-    /// Whether it is full, or has unpacked as much as a request may.
+    /// Whether it has read more bytes than a page holds, shown or not.
+    pub(crate) fn is_long(&self) -> bool {
+        PAGE_BYTES_MAX < self.shown_bytes + self.hidden_bytes
+    }
+
+    /// Whether it is full, or has unpacked as much as a request may. A long scan that has all its
+    /// events does not search for one beyond the page.
     pub(crate) fn is_over(&self) -> bool {
-        self.is_spent || self.is_full()
+        self.is_spent
+            || self.is_full()
+            || (self.is_long() && self.selection.len() == self.wanted.events && !self.is_in_join())
+    }
+
+    /// Whether further events could still join its outermost one.
+    pub(crate) fn is_in_join(&self) -> bool {
+        let Selection { view, shown, .. } = &self.selection;
+        let outermost = self.end.of(shown.front(), shown.back());
+        outermost.filter(|_| !self.is_join_complete).is_some_and(|outermost| {
+            let edge = self.end.of(outermost.first, outermost.last.seq);
+            outermost.joint.is_some() && (view.joins_across || self.reached == Some(edge))
+        })
     }
 
     /// Pauses if the work that follows does not fit into the present slice.
@@ -185,7 +213,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
             true
         };
         let open = pack.open_lanes(&mut self.decompressor, |_, kind| may_want(kind), wants)?;
-        let spent = self.bytes;
+        let counted = self.shown_bytes + self.hidden_bytes;
         let mut pieces = Vec::with_capacity(pack.events().min(64));
         let mut steps = open.pieces(first, seqs);
         while let Some(piece) = steps.next().transpose()? {
@@ -211,11 +239,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
                     self.work += BUILD_WORK;
                     self.add_event(Candidate::Unknown(Event::new(loose.seq, json.into()))).await;
                 }
-                Piece::Loose(hidden) => {
-                    if self.spend(hidden.json_bytes()) {
-                        self.reached = Some(hidden.seq);
-                    }
-                }
+                Piece::Loose(hidden) => self.skip(hidden.seq, hidden.json_bytes()),
                 Piece::Rows(rows) => {
                     if let Some(stretch) = stretch
                         && self.add_stretch(*stretch).await
@@ -227,10 +251,10 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
             }
         }
         if !self.is_over() {
-            self.reached = Some(farthest);
             // Each block costs a read, however little of it is unpacked. No byte counts twice.
             let cost = open.unpacked_bytes().max(BLOCK_BYTES);
-            self.spend(cost.saturating_sub(self.bytes - spent));
+            let counted = self.shown_bytes + self.hidden_bytes - counted;
+            self.skip(farthest, cost.saturating_sub(counted));
         }
         Ok(())
     }
@@ -245,18 +269,30 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
     }
 
     async fn add_event(&mut self, candidate: Candidate) {
+        let view = self.selection.view;
         let event = candidate.event();
-        let work = match self.selection.view {
-            View { join: Some(_), .. } => parse_work(&event.json),
-            view if view.needs_outlines() => OUTLINE_WORK,
-            _ => STEP_WORK,
+        let (seq, bytes) = (event.seq, event.json.len());
+        let is_wanted = view.wants_known(event);
+        if is_wanted == Some(false) {
+            self.pace(STEP_WORK).await;
+            return self.skip(seq, bytes);
+        }
+
+        let work = match is_wanted {
+            _ if view.join.is_some() => parse_work(&event.json),
+            _ if view.needs_outlines() => OUTLINE_WORK,
+            Some(_) => STEP_WORK,
+            None => parse_work(&event.json),
         };
         self.pace(work).await;
-        if self.spend(event.json.len()) {
-            self.reached = Some(event.seq);
-            if let Some(new) = self.selection.judged(candidate, self.end) {
-                self.selection.add(new, self.end);
-            }
+        let Some(new) = self.selection.judged(candidate, self.end) else {
+            return self.skip(seq, bytes);
+        };
+        if self.spend(bytes) {
+            self.reached = Some(seq);
+            self.selection.add(new, self.end);
+        } else {
+            self.is_join_complete = !self.selection.joins(&new, self.end);
         }
     }
 
@@ -300,11 +336,11 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         let last = stretch.last.event();
         self.pace(parse_work(&last.json)).await;
         let farthest = self.end.of(stretch.first, last.seq);
-        let bytes = self.bytes + stretch.texts.len() + last.json.len();
+        let bytes = self.shown_bytes + stretch.texts.len() + last.json.len();
         if PAGE_BYTES_MAX < bytes || !self.selection.push_stretch(stretch, self.end) {
             return false;
         }
-        self.bytes = bytes;
+        self.shown_bytes = bytes;
         self.reached = Some(farthest);
         true
     }
@@ -329,11 +365,18 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         Ok(())
     }
 
-    /// Counts bytes, unless they are too many for this request. The first event never is.
+    /// Counts a shown event. Returns whether it fits into the page, as the first one always does.
     fn spend(&mut self, bytes: usize) -> bool {
-        self.bytes += bytes;
-        self.is_spent |= PAGE_BYTES_MAX < self.bytes && self.reached.is_some();
+        self.shown_bytes += bytes;
+        self.is_spent |= PAGE_BYTES_MAX < self.shown_bytes && 0 < self.selection.len();
         !self.is_spent
+    }
+
+    /// Passes hidden events up to `seq`.
+    fn skip(&mut self, seq: Seq, bytes: usize) {
+        self.reached = Some(seq);
+        self.hidden_bytes += bytes;
+        self.is_spent |= HIDDEN_BYTES_MAX < self.hidden_bytes;
     }
 }
 
@@ -480,6 +523,14 @@ impl Selection<'_> {
                 }
                 Some(Shown::new(event, joint))
             }
+        }
+    }
+
+    /// Whether an event would join the one at this end.
+    fn joins(&self, new: &Shown, end: End) -> bool {
+        match end {
+            End::Front => self.shown.front().is_some_and(|behind| new.joins(behind, self.view)),
+            End::Back => self.shown.back().is_some_and(|before| before.joins(new, self.view)),
         }
     }
 

@@ -125,27 +125,24 @@ fn text_of(event: &Value) -> String {
 }
 
 #[test]
-fn a_page_that_finds_nothing_has_a_next_cursor() {
+fn a_page_passes_many_hidden_tokens() {
     let server = Server::shared();
     let api = server.api();
     let id = api.session("rare");
     api.append(&id, &loose("wanted")).expect(201);
     append_all(&api, &id, &(0..12_000).map(token).collect::<Vec<Value>>());
-    assert_eq!(seqs(events_of(&page(&api, &id, "last=20&types=content"))), [1], "tokens are cheap");
-    // A request must unpack large events to see their type, and 83 of these make 8 MiB.
-    let large = vec![json!({"type": "image", "payload": {"data": "x".repeat(100_000)}}); 100];
-    large.chunks(5).for_each(|batch| append_all(&api, &id, batch));
-    let empty = |next: Value, previous: Value| json!({"events": [], "next_cursor": next, "previous_cursor": previous, "last_seq": 12_101});
-    assert_eq!(page(&api, &id, "last=20&types=content"), empty(Value::Null, json!(12_019)));
-    let before = page(&api, &id, "before=12019&types=content");
-    assert_eq!(seqs(events_of(&before)), [1]);
-    let cursors = (&before["next_cursor"], &before["previous_cursor"]);
-    assert_eq!(cursors, (&json!(12_018), &Value::Null));
-    assert_eq!(page(&api, &id, "cursor=12001&types=content"), empty(json!(12_084), json!(12_002)));
-    let last = page(&api, &id, "cursor=12084&types=content");
-    assert_eq!(last, empty(Value::Null, json!(12_085)));
-    let target = format!("/v1/sessions/{id}/tail?last=1&types=content");
-    assert_eq!(Stream::open(&server, &target, &[]).event().0, 1, "a tail looks further back");
+    for view in ["types=content", "exclude_types=token"] {
+        assert_eq!(seqs(events_of(&page(&api, &id, &format!("last=20&{view}")))), [1], "{view}");
+    }
+}
+
+#[test]
+fn a_filtered_tail_may_begin_more_than_a_page_before_the_end() {
+    let server = Server::shared();
+    let api = server.api();
+    let id = talk(&api, 2_000);
+    let target = format!("/v1/sessions/{id}/tail?last=1360&types=token");
+    assert_eq!(Stream::open(&server, &target, &[]).event().0, 404);
 }
 
 #[test]
@@ -406,6 +403,9 @@ fn what_cannot_be_read_is_refused_by_its_name() {
         ("types=", "types"),
         ("types=a,", "types"),
         ("types[]=a", "types"),
+        ("exclude_types=", "exclude_types"),
+        ("join=text&join_across=1", "join_across"),
+        ("join_across=true", "join_across"),
         ("join=", "join"),
         ("join=a..b", "join"),
         ("view=", "view"),
@@ -443,6 +443,9 @@ fn what_cannot_be_read_is_refused_by_its_name() {
     for (n, params) in [
         json!({"types": ""}),
         json!({"types": ["a"]}),
+        json!({"types": true}),
+        json!({"exclude_types": ["a"]}),
+        json!({"join": "text", "join_across": 1}),
         json!({"join": 1}),
         json!({"last": "2"}),
         json!({"last": -1}),

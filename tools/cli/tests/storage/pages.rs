@@ -1,6 +1,9 @@
 //! Random pages and tails of random chats equal those of a model that judges one event at a time,
 //! wherever the events are. The last release agrees with the same model.
 
+mod outputs;
+mod writers;
+
 use histories::dice::Dice;
 use serde_json::{Value, json};
 

@@ -142,7 +142,8 @@ fn send_frames(dice: &mut Dice, sender: &Sender) {
 
 fn channel_message(dice: &mut Dice, topics: &[String], is_object: bool) -> String {
     let mut members = vec![("cursor", "0".to_owned()), ("batch_size", "2".to_owned())];
-    for name in ["last", "types", "join", "join_ignore", "created_at", "activity"] {
+    let of_views = ["types", "exclude_types", "join", "join_ignore", "join_across"];
+    for name in ["last", "created_at", "activity"].into_iter().chain(of_views) {
         if dice.permille(100) {
             members.push((name, values::value(dice)));
         }

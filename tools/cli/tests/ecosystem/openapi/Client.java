@@ -37,7 +37,9 @@ class Client {
     equal(runs.readRun(id), null);
 
     var read =
-        events.readEvents(id, one.getSeq() - 1, null, null, 1L, null, null, null, null, null)
+        events
+            .readEvents(
+                id, one.getSeq() - 1, null, null, 1L, null, null, null, null, null, null, null)
             .getEvents().get(0);
     equal(List.of(read.getPayload(), read.getRefs()), List.of(free, free));
     equal(read.getMetadata().get("deep"), free.get("deep"));
@@ -49,15 +51,6 @@ class Client {
         sessions.listSessions(
             1L, first.getNextCursor(), null, null, null, null, null, id, null, null, null);
     equal(rest.getSessions().get(0).getId(), "java2");
-
-    var contexts = new ContextsApi(client);
-    contexts.putContext("java-context", new ContextInput().tokenBudget(1000L));
-    var message = new MessageInput().role("user").parts(List.of(free));
-    contexts.appendContextMessage("java-context", new ContextMessageAppend().message(message));
-    equal(contexts.readContextWindow("java-context", null, null).getMessages().get(0).getParts(), List.of(free));
-    var conversations = new ConversationsApi(client);
-    conversations.putConversation("java-talk", new ConversationInput());
-    equal(conversations.readConversation("java-talk").getLastSeq(), 0L);
 
     equal(sessions.deleteSession(id, made.getCreatedAt(), null).getId(), id);
     try {
