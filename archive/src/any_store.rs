@@ -26,9 +26,13 @@ use objects::store::{
 };
 
 use crate::directory::Directory;
+use crate::error::SetupError;
 use crate::postgres::{DatabaseFault, Postgres};
 use crate::retry::{self, User};
 use crate::s3::{Credentials, S3Bucket, Versioning};
+
+/// How long the identity of an S3 archive is trusted without a new check, which costs money.
+const S3_IDENTITY_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// One of the archives that can be configured.
 #[derive(Debug)]
@@ -50,13 +54,13 @@ impl AnyStore {
         settings: &ArchiveSettings,
         user: User,
         threads: Threads,
-    ) -> Result<AnyStore, String> {
+    ) -> Result<AnyStore, SetupError> {
         let layout = settings.layout.unwrap_or_default();
         let objects = |bucket, tries| {
             AnyStore::Objects(Box::new(Objects::new(bucket, tries).with_new_layout(layout)))
         };
         Ok(match &settings.adapter {
-            Adapter::None => return Err("no archive is configured".to_owned()),
+            Adapter::None => return Err(SetupError("no archive is configured".to_owned())),
             Adapter::Local { dir } => {
                 let directory = match user {
                     User::Server => Directory::new(dir),
@@ -65,7 +69,12 @@ impl AnyStore {
                 objects(AnyBucket::Local(directory), 4)
             }
             Adapter::S3(s3) => {
-                objects(AnyBucket::S3(Box::new(S3Bucket::new(s3, user)?)), s3.write_retries)
+                let bucket = S3Bucket::new(s3, user)?;
+                if matches!(user, User::Server) {
+                    let (source, reason) = (&s3.credentials, &s3.credentials_reason);
+                    tracing::info!(%source, %reason, "source of S3 credentials chosen");
+                }
+                objects(AnyBucket::S3(Box::new(bucket)), s3.write_retries)
             }
             Adapter::Postgres(it) => {
                 AnyStore::Postgres(Box::new(Postgres::new(it, user, threads)?))
@@ -83,6 +92,11 @@ impl AnyStore {
         let AnyStore::Objects(objects) = self else { return None };
         let AnyBucket::S3(bucket) = objects.bucket() else { return None };
         Some(bucket)
+    }
+
+    /// How long the archive's identity is trusted without a new check.
+    pub(crate) fn identity_age_max(&self) -> Duration {
+        self.s3_bucket().map_or(Duration::ZERO, |_| S3_IDENTITY_AGE_MAX)
     }
 
     /// The credentials of an S3 archive.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use model::config::{Adapter, ArchiveLayout, ArchiveSettings};
+use model::config::{ArchiveLayout, ArchiveSettings};
 use model::ending::OldVersions;
 use model::ids::SessionId;
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
@@ -29,14 +29,13 @@ use crate::any_store::AnyStore;
 use crate::browse::Reader;
 use crate::calls::{self, Call};
 use crate::clock::SystemClock;
+use crate::error::SetupError;
 use crate::retry::User;
 use crate::s3::{Credentials, Versioning};
 
 /// How much lower the priority of the archiver's threads is. When the server's threads use the
 /// whole CPU, the archiver still gets a sixth of it, so that a busy server is archived too.
 const NICENESS: i32 = 7;
-/// How long the identity of an S3 archive is trusted without a new check, which costs money.
-const S3_IDENTITY_AGE_MAX: Duration = Duration::from_secs(10);
 /// How long a lookup may take. The command waits ten seconds for this node.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
 /// Each call counts with at least these bytes, which also bounds the number of calls.
@@ -68,7 +67,7 @@ impl Archiver {
         settings: &ArchiveSettings,
         cluster: u64,
         directory: NodeDirectory,
-    ) -> Result<Archiver, String> {
+    ) -> Result<Archiver, SetupError> {
         Archiver::start_on(Threads::ONE, settings, cluster, directory)
     }
 
@@ -81,23 +80,17 @@ impl Archiver {
         settings: &ArchiveSettings,
         cluster: u64,
         directory: NodeDirectory,
-    ) -> Result<Archiver, String> {
+    ) -> Result<Archiver, SetupError> {
         let store = AnyStore::new(settings, User::Server, threads)?;
         let credentials = store.credentials();
         let versioning = store.versioning();
-        let mut identity_age_max = Duration::ZERO;
-        if let Adapter::S3(s3) = &settings.adapter {
-            let (source, reason) = (&s3.credentials, &s3.credentials_reason);
-            tracing::info!(%source, %reason, "source of S3 credentials chosen");
-            identity_age_max = S3_IDENTITY_AGE_MAX;
-        }
         let place = settings.adapter.to_string();
         let board = Arc::new(StatusBoard::new(place, cluster, directory));
         let interval = Duration::from_millis(settings.flush_interval_ms);
         let settings = WorkerSettings {
             wants_packed: settings.layout == Some(ArchiveLayout::Packed),
             check_pause: interval.clamp(Duration::from_secs(1), CHECK_MAX),
-            identity_age_max,
+            identity_age_max: store.identity_age_max(),
             read_cache: settings.read_cache,
         };
 
@@ -163,13 +156,12 @@ impl Archiver {
     pub fn look_up<T: Send + 'static>(
         &self,
         read: impl AsyncFnOnce(&Reader) -> ArchiveResult<T> + Send + 'static,
-    ) -> BoxFuture<'static, Result<T, String>> {
-        let found = self.call_on(0, 0, async move |worker| {
+    ) -> BoxFuture<'static, ArchiveResult<T>> {
+        self.call_on(0, 0, async move |worker| {
             let reader = Reader::new(worker.store());
             let found = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(read(&reader))).await;
             found.map_err(|_| ArchiveError::Transient("it did not respond in time".to_owned()))?
-        });
-        Box::pin(async { found.await.map_err(|error| error.to_string()) })
+        })
     }
 
     pub fn status(&self) -> Status {
@@ -202,7 +194,7 @@ fn start_thread(
     number: usize,
     worker: Arc<Worker>,
     check_pause: Duration,
-) -> Result<UnboundedSender<Call<Arc<Worker>>>, String> {
+) -> Result<UnboundedSender<Call<Arc<Worker>>>, SetupError> {
     let create = move || {
         // Appends have priority, also over the threads that this one starts.
         if let Err(error) = nice(NICENESS) {
@@ -218,7 +210,7 @@ fn start_thread(
         Rc::new(worker)
     };
     calls::serve("archiver", create)
-        .map_err(|error| format!("cannot start the archiver's thread: {error}"))
+        .map_err(|error| SetupError(format!("cannot start the archiver's thread: {error}")))
 }
 
 /// Updates the metric that says whether S3 credentials can be renewed.

@@ -25,6 +25,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::any_store::AnyStore;
 use crate::calls::{self, Call};
+use crate::error::SetupError;
 use crate::postgres::DatabaseFault;
 use crate::retry::User;
 
@@ -110,10 +111,11 @@ impl fmt::Display for Refused {
 impl Browser {
     /// # Errors
     /// If no archive is configured, or its settings are invalid.
-    pub fn new(settings: &ArchiveSettings) -> Result<Browser, String> {
+    pub fn new(settings: &ArchiveSettings) -> Result<Browser, SetupError> {
         let store = AnyStore::new(settings, User::Command, Threads::ONE)?;
         let calls = calls::serve("archive", move || Rc::new(Reader::new(Arc::new(store))));
-        Ok(Browser { calls: calls.map_err(|error| format!("cannot start a thread: {error}"))? })
+        let calls = calls.map_err(|error| SetupError(format!("cannot start a thread: {error}")))?;
+        Ok(Browser { calls })
     }
 
     /// The archive's id; `None` if no server of this version has written to it.

@@ -12,6 +12,7 @@ mod browse;
 pub mod calls;
 mod clock;
 mod directory;
+mod error;
 mod postgres;
 mod retry;
 mod s3;
@@ -21,6 +22,7 @@ pub use any_store::AnyStore;
 pub use archiver::{ArchivedRestrictions, Archiver, Worker};
 pub use browse::{Attachment, Attachments, Browser, Packed, Reader, Refused, Repacked, Sessions};
 pub use clock::SystemClock;
+pub use error::SetupError;
 pub use objects::archiver::{
     Clock, Liveness, Node, Stall, Status, StatusBoard, Threads, Writer, reconcile, tasks,
 };
@@ -31,7 +33,7 @@ pub use objects::formats::{
 };
 pub use objects::ownership::{ArchiveSet, Holder, NodeDirectory, Ownership};
 pub use objects::packed;
-pub use objects::store::{ArchiveError, ArchiveResult, Capabilities, Conflict, Layout};
+pub use objects::store::{ArchiveError, ArchiveResult, Capabilities, Conflict, Layout, Malformed};
 pub use postgres::DatabaseFault;
 pub use s3::check_s3_addresses;
 

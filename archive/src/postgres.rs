@@ -50,6 +50,7 @@ use sessions::DocumentColumn;
 use target::Target;
 use tokio_postgres::types::Type;
 
+use crate::error::SetupError;
 use crate::retry::User;
 
 const CAPABILITIES: Capabilities =
@@ -92,7 +93,7 @@ impl Postgres {
         settings: &PostgresSettings,
         user: User,
         threads: Threads,
-    ) -> Result<Postgres, String> {
+    ) -> Result<Postgres, SetupError> {
         let target = Target::new(settings)?;
         Ok(Postgres {
             pool: Pool::new(target, settings.pool_size as usize, user),
@@ -238,7 +239,7 @@ impl Store for Postgres {
             }
             return Ok(());
         }
-        let document = ContextDocument::new(row, state).map_err(ArchiveError::BadData)?;
+        let document = ContextDocument::new(row, state)?;
         let replaces = |there: &str| document.replaces(&parse_context(&row.id, there)?);
         self.update_document(incarnation, DocumentColumn::Context, &document.json(), replaces).await
     }

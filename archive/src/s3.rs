@@ -30,6 +30,7 @@ use rusoto_s3::{ListObjectsV2Output, ListObjectsV2Request, S3, S3Client};
 pub(crate) use versions::Versioning;
 use wire::Wire;
 
+use crate::error::SetupError;
 use crate::retry::{self, Retries, User};
 
 /// A bucket, and the common prefix of all its object names.
@@ -57,7 +58,7 @@ impl std::fmt::Debug for S3Bucket {
 ///
 /// # Errors
 /// If one of them is malformed.
-pub fn check_s3_addresses(settings: &S3Settings) -> Result<(), String> {
+pub fn check_s3_addresses(settings: &S3Settings) -> Result<(), SetupError> {
     let (scheme, host) = scheme_and_host(settings)?;
     Wire::parse(scheme == "https", &host)?;
     let service = match &settings.credentials {
@@ -77,9 +78,11 @@ fn endpoint(settings: &S3Settings) -> String {
     settings.endpoint.as_deref().map_or_else(amazon, str::to_owned)
 }
 
-fn scheme_and_host(settings: &S3Settings) -> Result<(String, String), String> {
+fn scheme_and_host(settings: &S3Settings) -> Result<(String, String), SetupError> {
     let endpoint = endpoint(settings);
-    let (scheme, host) = endpoint.split_once("://").ok_or("the endpoint has no scheme")?;
+    let Some((scheme, host)) = endpoint.split_once("://") else {
+        return Err(SetupError("the endpoint has no scheme".to_owned()));
+    };
     let host =
         if settings.path_style { host.to_owned() } else { format!("{}.{host}", settings.bucket) };
     Ok((scheme.to_owned(), host))
@@ -89,7 +92,7 @@ impl S3Bucket {
     /// # Errors
     /// If the endpoint needs TLS and the system has no CA certificates, or a file with
     /// credentials cannot be used.
-    pub(crate) fn new(settings: &S3Settings, user: User) -> Result<S3Bucket, String> {
+    pub(crate) fn new(settings: &S3Settings, user: User) -> Result<S3Bucket, SetupError> {
         let endpoint = endpoint(settings);
         let (scheme, host) = scheme_and_host(settings)?;
         let in_path = if settings.path_style { settings.bucket.to_string() } else { String::new() };

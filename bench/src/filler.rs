@@ -61,7 +61,8 @@ impl Filler {
         // The filler writes only this layout.
         let settings = ArchiveSettings { layout: Some(ArchiveLayout::V1), ..settings };
         let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
-        let archiver = Archiver::start(&settings, CLUSTER, directory)?;
+        let archiver =
+            Archiver::start(&settings, CLUSTER, directory).map_err(|error| error.to_string())?;
         until("the filler owns the archive", || Ok(archiver.status().is_owner()))?;
         let (is_over, tally) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Tally>>::default());
         let (ends, counted) = (Arc::clone(&is_over), Arc::clone(&tally));

@@ -47,8 +47,13 @@ pub enum Conflict {
     Incarnation,
 }
 
+/// Bytes do not follow their format, so a retry is useless. The text says how, and the caller
+/// adds where it found them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Malformed(String);
+
 impl ArchiveError {
-    pub(crate) fn damaged(key: &str, why: &str) -> ArchiveError {
+    pub(crate) fn damaged(key: &str, why: &(impl fmt::Display + ?Sized)) -> ArchiveError {
         ArchiveError::BadData(format!("object {key} is damaged: {why}"))
     }
 
@@ -58,10 +63,9 @@ impl ArchiveError {
     }
 }
 
-/// Commands collect the failures of single sessions as texts for their reports.
-impl From<ArchiveError> for String {
-    fn from(error: ArchiveError) -> String {
-        error.to_string()
+impl From<Malformed> for ArchiveError {
+    fn from(Malformed(why): Malformed) -> ArchiveError {
+        ArchiveError::BadData(why)
     }
 }
 
@@ -95,5 +99,30 @@ impl fmt::Display for ArchiveError {
             Self::QueueFull => f.write_str("the archiver's queue is full"),
             Self::ReadTimeout => f.write_str("timeout while reading from the archive"),
         }
+    }
+}
+
+impl Malformed {
+    /// Takes the text of a decoder's error.
+    pub(crate) fn of(error: impl fmt::Display) -> Malformed {
+        Malformed(error.to_string())
+    }
+}
+
+impl From<String> for Malformed {
+    fn from(why: String) -> Malformed {
+        Malformed(why)
+    }
+}
+
+impl From<&str> for Malformed {
+    fn from(why: &str) -> Malformed {
+        Malformed(why.to_owned())
+    }
+}
+
+impl fmt::Display for Malformed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
     }
 }

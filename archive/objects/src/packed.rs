@@ -125,7 +125,7 @@ impl<B: Bucket> PackedLayout<B> {
         Ok(Some(Holding {
             events: names.iter().map(|name| (name.first, name.end.seq)).collect(),
             links: names.iter().map(|name| Link { base: name.base, end: name.end }).collect(),
-            row: Some(state.document.row(newest.end.seq).map_err(ArchiveError::BadData)?),
+            row: Some(state.document.row(newest.end.seq)?),
             record: state.record,
         }))
     }

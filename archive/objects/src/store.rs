@@ -14,7 +14,7 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 
-pub use crate::error::{ArchiveError, ArchiveResult, Conflict};
+pub use crate::error::{ArchiveError, ArchiveResult, Conflict, Malformed};
 use crate::formats::{
     DeletionTombstone, Line, OwnerNote, RecordDocument, RedactionTombstone, Redactions,
     TombstonePage, keys,

@@ -2,7 +2,7 @@
 
 use model::intent::{Restrictions, restriction_copies};
 use model::json::Json;
-use objects::store::{ArchiveError, ArchiveResult};
+use objects::store::{ArchiveError, ArchiveResult, Malformed};
 
 use super::Worker;
 use crate::browse::Reader;
@@ -25,7 +25,7 @@ impl ArchivedRestrictions {
             let copy = match Box::pin(reader.row(&id)).await {
                 Ok(None) => continue,
                 Ok(Some((row, _))) => parse(&row.metadata),
-                Err(ArchiveError::BadData(why)) => Err(why),
+                Err(ArchiveError::BadData(why)) => Err(why.into()),
                 Err(error) => return Err(error),
             };
             match copy {
@@ -42,6 +42,6 @@ impl ArchivedRestrictions {
     }
 }
 
-fn parse(metadata: &str) -> Result<Restrictions, String> {
-    Restrictions::from_json(Json::parse(metadata)?).ok_or_else(|| "they are malformed".to_owned())
+fn parse(metadata: &str) -> Result<Restrictions, Malformed> {
+    Restrictions::from_json(Json::parse(metadata)?).ok_or_else(|| "they are malformed".into())
 }

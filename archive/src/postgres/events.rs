@@ -6,7 +6,7 @@ use model::ending::NumberedLife;
 use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_BYTES_MAX;
 use objects::formats::{Line, event};
-use objects::store::{ArchiveError, ArchiveResult, Conflict};
+use objects::store::{ArchiveError, ArchiveResult, Conflict, Malformed};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -125,13 +125,13 @@ impl Postgres {
 }
 
 /// The event of a row. Rows of earlier versions have no checksum.
-fn checked(seq: i64, json: String, sum: Option<i64>) -> Result<Line, String> {
+fn checked(seq: i64, json: String, sum: Option<i64>) -> Result<Line, Malformed> {
     if sum.is_some_and(|sum| sum != checksum(json.as_bytes())) {
-        return Err("its checksum does not match".to_owned());
+        return Err("its checksum does not match".into());
     }
     let line = Line::stored(json.into())?;
     if column(line.seq) != seq {
-        return Err(format!("it holds event {}", line.seq));
+        return Err(format!("it holds event {}", line.seq).into());
     }
     Ok(line)
 }

@@ -16,6 +16,7 @@ use tokio_postgres::{Client, Config, Error};
 
 use super::error::classify;
 use super::tls::Connector;
+use crate::error::SetupError;
 use crate::retry::random;
 
 /// The timeout of a statement, and of closing an abandoned connection.
@@ -47,10 +48,10 @@ impl fmt::Debug for Target {
 impl Target {
     /// # Errors
     /// If a file that the connection string names cannot be used.
-    pub(super) fn new(settings: &PostgresSettings) -> Result<Target, String> {
+    pub(super) fn new(settings: &PostgresSettings) -> Result<Target, SetupError> {
         let database = settings.database.clone();
         let tls = Connector::new(&database.tls);
-        let tls = tls.map_err(|why| format!("{}: {why}", settings.url_variable))?;
+        let tls = tls.map_err(|why| SetupError(format!("{}: {why}", settings.url_variable)))?;
         Ok(Target { config: common(&database), database, tls })
     }
 

@@ -24,6 +24,7 @@ use tokio_postgres::Socket;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::TlsConnector;
 
+use crate::error::SetupError;
 use crate::tls::system_authorities;
 
 /// The most intermediate certificates between the server's certificate and a trusted one.
@@ -37,7 +38,7 @@ impl Connector {
     /// # Errors
     /// If a file cannot be read, or the system has no trusted authorities. The text follows `NAME:
     /// `.
-    pub(super) fn new(settings: &DatabaseTls) -> Result<Connector, String> {
+    pub(super) fn new(settings: &DatabaseTls) -> Result<Connector, SetupError> {
         let versions: &[&SupportedProtocolVersion] = match settings.versions {
             TlsVersions::Both => &[&TLS12, &TLS13],
             TlsVersions::Tls12 => &[&TLS12],
@@ -60,7 +61,7 @@ impl Connector {
             }
             _ => verifier,
         };
-        let unusable = |error: &Error| format!("TLS cannot be used: {error}");
+        let unusable = |error: &Error| SetupError(format!("TLS cannot be used: {error}"));
         let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions);
         let config = config.map_err(|error| unusable(&error))?;
         let config = config.with_root_certificates(RootCertStore::empty());
@@ -69,7 +70,8 @@ impl Connector {
                 None => config.with_no_client_auth(),
                 Some((certificate, key)) => {
                     let chain = certificates("sslcert", certificate)?;
-                    let unusable = |error: String| format!("its sslkey cannot be used: {error}");
+                    let unusable =
+                        |error: String| SetupError(format!("its sslkey cannot be used: {error}"));
                     let bytes = pem::read(key).map_err(unusable)?;
                     let parsed = pem::key(key, &bytes).map_err(unusable)?;
                     let loaded = keys.load_private_key(parsed);
@@ -99,9 +101,9 @@ impl Connector {
 }
 
 /// The certificates in the file of an option.
-fn certificates(option: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(option: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>, SetupError> {
     let found = pem::read(file).and_then(|bytes| pem::certificates(file, &bytes));
-    found.map_err(|error| format!("its {option} cannot be used: {error}"))
+    found.map_err(|error| SetupError(format!("its {option} cannot be used: {error}")))
 }
 
 /// Verifies a server's certificate as PostgreSQL's own clients do. It also accepts two kinds that
@@ -117,10 +119,11 @@ struct Verifier {
 }
 
 impl Verifier {
-    fn trusting(mut self, trusted: Vec<CertificateDer<'static>>) -> Result<Verifier, String> {
+    fn trusting(mut self, trusted: Vec<CertificateDer<'static>>) -> Result<Verifier, SetupError> {
         for certificate in &trusted {
             let added = self.roots.add(certificate.clone());
-            added.map_err(|error| format!("its sslrootcert cannot be used: {error}"))?;
+            added
+                .map_err(|error| SetupError(format!("its sslrootcert cannot be used: {error}")))?;
         }
         self.trusted = trusted;
         Ok(self)

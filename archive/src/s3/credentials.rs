@@ -21,6 +21,7 @@ use objects::store::{ArchiveError, ArchiveResult};
 use source::Source;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
+use crate::error::SetupError;
 use crate::retry::{self, User};
 
 /// The shortest time between two renewals that the store causes. It may refuse every key.
@@ -54,7 +55,7 @@ impl Credentials {
     ///
     /// # Errors
     /// If a file of the source cannot be used, or its service needs TLS that is unavailable.
-    pub(super) fn new(settings: &S3Credentials, user: User) -> Result<Credentials, String> {
+    pub(super) fn new(settings: &S3Credentials, user: User) -> Result<Credentials, SetupError> {
         let state = KeyState { keys: None, due: Some(Instant::now()), failed: None, refused: None };
         let (source, state) = (Source::new(settings, user)?, Mutex::new(state));
         Ok(Credentials(Arc::new(Inner { source, state, renewing: Arc::default() })))
@@ -118,7 +119,7 @@ impl Credentials {
                 let wait = self.0.source.renewal_wait(&keys, SystemTime::now());
                 state.succeed(keys, wait);
             }
-            Err(cause) => state.fail(cause),
+            Err(cause) => state.fail(cause.to_string()),
         }
     }
 

@@ -15,6 +15,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use objects::bucket::UPLOAD_BYTES_PER_SECOND_MIN;
+use objects::store::{ArchiveError, ArchiveResult};
 use rusoto_core::request::{DispatchSignedRequestFuture, HttpResponse};
 use rusoto_core::signature::{SignedRequest, SignedRequestPayload};
 use rusoto_core::{ByteStream, DispatchSignedRequest, HttpDispatchError};
@@ -24,6 +25,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::error::SetupError;
 use crate::tls;
 
 /// The timeout for connecting, and for each part of a response.
@@ -52,7 +54,7 @@ struct Inner {
 impl Wire {
     /// # Errors
     /// If the host is malformed, or TLS is unavailable.
-    pub(super) fn new(secure: bool, address: &str) -> Result<Wire, String> {
+    pub(super) fn new(secure: bool, address: &str) -> Result<Wire, SetupError> {
         let (host, port, name) = Wire::parse(secure, address)?;
         let tls = name.map(|name| tls::connector().map(|tls| (tls, name))).transpose()?;
         Ok(Wire(Arc::new(Inner { host, port, tls, idle: Mutex::default() })))
@@ -62,8 +64,8 @@ impl Wire {
     pub(super) fn parse(
         secure: bool,
         address: &str,
-    ) -> Result<(String, u16, Option<ServerName<'static>>), String> {
-        let bad = || format!("{address:?} is not a host name");
+    ) -> Result<(String, u16, Option<ServerName<'static>>), SetupError> {
+        let bad = || SetupError(format!("{address:?} is not a host name"));
         let (host, port) = match address.rsplit_once(':') {
             Some((host, port)) if !port.ends_with(']') => (host, port.parse().map_err(|_| bad())?),
             Some(_) | None => (address, if secure { 443 } else { 80 }),
@@ -81,8 +83,11 @@ impl Wire {
         &self,
         request: Request<Full<Bytes>>,
         bytes_max: usize,
-    ) -> Result<Response<Bytes>, String> {
-        self.0.send(request, bytes_max).await.map_err(|error| describe(&*error))
+    ) -> ArchiveResult<Response<Bytes>> {
+        self.0
+            .send(request, bytes_max)
+            .await
+            .map_err(|error| ArchiveError::Transient(describe(&*error)))
     }
 }
 

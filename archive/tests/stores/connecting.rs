@@ -20,8 +20,8 @@ fn connects_with(url: &str, more: &[(&str, &str)]) -> Result<(), String> {
     let environment: BTreeMap<String, String> =
         environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let settings = ArchiveSettings::read(&environment).map_err(|problem| problem.to_string())?;
-    Browser::new(&settings)?.id()?;
-    Ok(())
+    let browser = Browser::new(&settings).map_err(|error| error.to_string())?;
+    browser.id().map(drop).map_err(|error| error.to_string())
 }
 
 /// Tries connection strings. `*` stands for user, password and server; each has its expected

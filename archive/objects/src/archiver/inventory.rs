@@ -11,7 +11,7 @@ use model::reconcile::Tip;
 
 use super::Backend;
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE};
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult, Malformed};
 use crate::formats::{Members, keys};
 use crate::packed::catalog::list_folders;
 use crate::packed::folder::Folder;
@@ -122,10 +122,10 @@ async fn with_last_event(store: &impl Browse, mut row: SessionRow) -> ArchiveRes
 }
 
 impl Page {
-    fn add(&mut self, row: Result<SessionRow, String>, generation: u64) {
+    fn add(&mut self, row: Result<SessionRow, Malformed>, generation: u64) {
         let row = match row {
             Ok(row) => row,
-            Err(why) => return self.damaged.push(why),
+            Err(why) => return self.damaged.push(why.to_string()),
         };
         let incarnation = NumberedLife::of(&row, 0).with_generation(generation);
         let SessionRow { id: session, created_at, last_seq, updated_at, expires_at, .. } = row;

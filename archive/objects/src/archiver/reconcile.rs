@@ -38,6 +38,7 @@ use tokio::sync::Mutex;
 
 use super::status::Permit;
 use super::{Node, StatusBoard};
+use crate::error::ArchiveResult;
 use findings::Findings;
 pub use memory::Memory;
 pub use trust::{Peer, PeerArchive};
@@ -60,7 +61,7 @@ pub trait Host: Node {
 
     /// Records the archive's revocations, suspensions and resumes that are newer than the node's.
     /// Returns the damage that has kept some of them from the node.
-    async fn merge_restrictions(&self) -> Result<Option<String>, String>;
+    async fn merge_restrictions(&self) -> ArchiveResult<Option<String>>;
 
     /// Stores the memory durably, and returns whether that succeeded.
     async fn save(&self, memory: Memory) -> bool;

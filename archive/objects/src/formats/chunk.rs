@@ -7,7 +7,7 @@ use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{ArchiveError, ArchiveResult, Conflict};
+use crate::error::{ArchiveError, ArchiveResult, Conflict, Malformed};
 use crate::formats::digest::{self, hex};
 use crate::formats::event::{self, Line};
 
@@ -66,15 +66,13 @@ pub fn parse(key: &str, body: &Bytes) -> ArchiveResult<Vec<Line>> {
         if text.is_empty() {
             continue;
         }
-        let damaged = |why: String| {
+        let damaged = |why: Malformed| {
             ArchiveError::BadData(format!("object {key} is damaged: line {} {why}", number + 1))
         };
         let line = Line::stored(text).map_err(damaged)?;
         if lines.last().is_some_and(|last| line.seq <= last.seq) {
-            return Err(damaged(format!(
-                "has seq {}, which does not follow the previous one",
-                line.seq
-            )));
+            let why = format!("has seq {}, which does not follow the previous one", line.seq);
+            return Err(damaged(why.into()));
         }
         lines.push(line);
     }

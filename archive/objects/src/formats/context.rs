@@ -9,7 +9,7 @@ use model::json::JsonBuf;
 use model::life::Life;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{ArchiveError, ArchiveResult, Conflict};
+use crate::error::{ArchiveError, ArchiveResult, Conflict, Malformed};
 use crate::formats::redaction_tombstone::Redactions;
 
 /// The state of a context or a conversation right after its message `last_seq`.
@@ -37,7 +37,7 @@ impl ContextDocument {
     ///
     /// # Errors
     /// If stored data is not the JSON it should be.
-    pub fn new(row: &SessionRow, state: &ContextState) -> Result<ContextDocument, String> {
+    pub fn new(row: &SessionRow, state: &ContextState) -> Result<ContextDocument, Malformed> {
         let ContextState { kind, context, window } = state.clone();
         let state = StateDocument::new(context, window)?;
         Ok(ContextDocument {
@@ -56,8 +56,8 @@ impl ContextDocument {
 
     /// # Errors
     /// If the document is malformed.
-    pub fn parse(json: &[u8]) -> Result<ContextDocument, String> {
-        serde_json::from_slice(json).map_err(|error| error.to_string())
+    pub fn parse(json: &[u8]) -> Result<ContextDocument, Malformed> {
+        serde_json::from_slice(json).map_err(Malformed::of)
     }
 
     pub fn json(&self) -> String {
@@ -182,7 +182,7 @@ impl StateDocument {
     pub fn new(
         context: ImportedContext,
         window: Vec<WindowEntry>,
-    ) -> Result<StateDocument, String> {
+    ) -> Result<StateDocument, Malformed> {
         let ImportedContext { tombstoned, version, config, compacted } = context;
         Ok(StateDocument {
             tombstoned,
@@ -209,7 +209,7 @@ impl StateDocument {
 }
 
 impl ConfigLine {
-    fn new(config: Config) -> Result<ConfigLine, String> {
+    fn new(config: Config) -> Result<ConfigLine, Malformed> {
         let Config { token_budget, trigger_ratio, trigger, policy, policy_json } = config;
         Ok(ConfigLine {
             token_budget,
@@ -244,7 +244,7 @@ impl ConfigLine {
 }
 
 impl Entry {
-    fn new(entry: WindowEntry) -> Result<Entry, String> {
+    fn new(entry: WindowEntry) -> Result<Entry, Malformed> {
         let WindowEntry { tokens, bytes, seq, part_types, replaced } = entry;
         let part_types = match part_types {
             PartTypes::Text => None,

@@ -6,6 +6,7 @@ use model::ids::Micros;
 use model::limits::DELETIONS_KEPT_DAYS;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Malformed;
 use crate::formats::sealed::{IncarnationMembers, seal, unseal};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,7 +47,7 @@ impl DeletionTombstone {
 
     /// # Errors
     /// If the document is damaged.
-    pub fn parse(json: &[u8]) -> Result<DeletionTombstone, String> {
+    pub fn parse(json: &[u8]) -> Result<DeletionTombstone, Malformed> {
         let Document { incarnation, deleted_at, erasable } = unseal(json)?;
         let (incarnation, deleted_at) = (incarnation.incarnation()?, deleted_at.parse()?);
         Ok(DeletionTombstone { incarnation, deleted_at, is_erasable: erasable })

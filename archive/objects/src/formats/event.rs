@@ -12,6 +12,7 @@ use model::run::without_client_mark;
 use serde::Deserialize;
 use serde_json::Number;
 
+use crate::error::Malformed;
 use crate::formats::timestamp;
 
 /// Deeper levels of two events are equal only if their texts are.
@@ -44,7 +45,7 @@ impl Line {
     ///
     /// # Errors
     /// If the line is malformed.
-    pub fn stored(json: Bytes) -> Result<Line, String> {
+    pub fn stored(json: Bytes) -> Result<Line, Malformed> {
         if let Some(seq) = own_seq(&json) {
             return Ok(Line { seq, json });
         }
@@ -112,23 +113,23 @@ pub enum Recognized {
 impl<'a> Members<'a> {
     /// # Errors
     /// If the line is not an event.
-    pub fn read(json: &'a [u8]) -> Result<Members<'a>, String> {
-        serde_json::from_slice(json).map_err(|error| format!("is no event: {error}"))
+    pub fn read(json: &'a [u8]) -> Result<Members<'a>, Malformed> {
+        serde_json::from_slice(json).map_err(|error| format!("is no event: {error}").into())
     }
 
     /// When the event was appended.
     ///
     /// # Errors
     /// If the time is malformed.
-    pub fn at(&self) -> Result<Micros, String> {
-        timestamp::zoned(&text(Some(self.inserted_at)).unwrap_or_default()).parse()
+    pub fn at(&self) -> Result<Micros, Malformed> {
+        Ok(timestamp::zoned(&text(Some(self.inserted_at)).unwrap_or_default()).parse()?)
     }
 
     /// The key that identifies a retry of this append, if it has one.
     ///
     /// # Errors
     /// If no fingerprint can be computed.
-    pub fn recognized(&self) -> Result<Option<Recognized>, String> {
+    pub fn recognized(&self) -> Result<Option<Recognized>, Malformed> {
         let counter = self.producer_seq.and_then(Json::as_u64);
         let (producer, key) = (text(self.producer_id), text(self.idempotency_key));
         let (wrap, name, counter): (fn(ImportedDedupe) -> Recognized, _, _) =

@@ -6,6 +6,7 @@ use model::ids::{Micros, SessionId};
 use model::life::Life;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Malformed;
 use crate::formats::digest::hex;
 
 /// The longest time between two checks of a node.
@@ -69,8 +70,8 @@ impl OwnerNote {
 
     /// # Errors
     /// If the document is malformed.
-    pub fn parse(json: &[u8]) -> Result<OwnerNote, String> {
-        serde_json::from_slice(json).map_err(|error| error.to_string())
+    pub fn parse(json: &[u8]) -> Result<OwnerNote, Malformed> {
+        serde_json::from_slice(json).map_err(Malformed::of)
     }
 
     pub fn seat(&self, node: u32) -> Option<Seat> {

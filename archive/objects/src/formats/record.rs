@@ -8,6 +8,7 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
 use serde::{Deserialize, Serialize};
 
+use crate::error::Malformed;
 use crate::formats::chunk::Checksum;
 use crate::formats::redaction_tombstone::Redactions;
 use crate::formats::sealed::{IncarnationMembers, seal, unseal};
@@ -79,13 +80,13 @@ impl RecordDocument {
 
     /// # Errors
     /// If the document is damaged.
-    pub fn parse(json: &[u8]) -> Result<RecordDocument, String> {
+    pub fn parse(json: &[u8]) -> Result<RecordDocument, Malformed> {
         let Document { incarnation, last_seq, updated_at, record, open } = unseal(json)?;
         Ok(RecordDocument {
             incarnation: incarnation.incarnation()?,
             last_seq: Seq(last_seq),
             updated_at: updated_at.parse()?,
-            record: STANDARD.decode(record).map_err(|error| error.to_string())?.into(),
+            record: STANDARD.decode(record).map_err(Malformed::of)?.into(),
             open,
         })
     }

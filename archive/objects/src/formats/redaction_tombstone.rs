@@ -11,6 +11,7 @@ use model::life::Life;
 use model::redaction::Redaction;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Malformed;
 use crate::formats::event::{Line, Members};
 use crate::formats::sealed::{IncarnationMembers, seal, unseal};
 
@@ -56,7 +57,7 @@ impl RedactionTombstone {
 
     /// # Errors
     /// If the document is damaged.
-    pub fn parse(json: &[u8]) -> Result<RedactionTombstone, String> {
+    pub fn parse(json: &[u8]) -> Result<RedactionTombstone, Malformed> {
         let Document { incarnation, from, to, redacted_at } = unseal(json)?;
         let redaction = Redaction { from: Seq(from), to: Seq(to), at: redacted_at.parse()? };
         Ok(RedactionTombstone { incarnation: incarnation.incarnation()?, redaction })

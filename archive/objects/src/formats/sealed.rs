@@ -6,6 +6,7 @@ use model::json::JsonBuf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Malformed;
 use crate::formats::digest::{self, hex};
 
 #[derive(Serialize, Deserialize)]
@@ -22,12 +23,12 @@ pub(crate) fn seal(content: &impl Serialize) -> String {
     serde_json::to_string(&Sealed { checksum, content }).expect(PLAIN)
 }
 
-pub(crate) fn unseal<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
-    let sealed: Sealed = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+pub(crate) fn unseal<T: DeserializeOwned>(json: &[u8]) -> Result<T, Malformed> {
+    let sealed: Sealed = serde_json::from_slice(json).map_err(Malformed::of)?;
     if digest::of_bytes(sealed.content.text().as_bytes()) != sealed.checksum {
-        return Err("its checksum does not match".to_owned());
+        return Err("its checksum does not match".into());
     }
-    serde_json::from_str(sealed.content.text()).map_err(|error| error.to_string())
+    serde_json::from_str(sealed.content.text()).map_err(Malformed::of)
 }
 
 /// The members of a document that name an incarnation.
@@ -49,7 +50,7 @@ impl IncarnationMembers {
     }
 
     /// The incarnation. Its `number` is 0: an archive does not know it.
-    pub(crate) fn incarnation(&self) -> Result<NumberedLife, String> {
+    pub(crate) fn incarnation(&self) -> Result<NumberedLife, Malformed> {
         let id = SessionId::new(self.id.as_str()).ok_or("the id is empty")?;
         Ok(NumberedLife::new(id, self.created_at.parse()?, 0).with_generation(self.generation))
     }

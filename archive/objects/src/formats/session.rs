@@ -10,6 +10,7 @@ use model::redaction::Ranges;
 use model::stream::StreamSettings;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Malformed;
 use crate::formats::digest::hex;
 use crate::formats::timestamp;
 
@@ -61,10 +62,10 @@ impl Origin {
     }
 
     /// Reads the origin; `time` parses its time.
-    pub fn read(
+    pub fn read<E: From<&'static str>>(
         &self,
-        time: impl Fn(&str) -> Result<Micros, String>,
-    ) -> Result<ForkOrigin, String> {
+        time: impl Fn(&str) -> Result<Micros, E>,
+    ) -> Result<ForkOrigin, E> {
         let session = SessionId::new(self.session.as_str()).ok_or("`forked_from` is empty")?;
         Ok(ForkOrigin { session, created_at: time(&self.created_at)?, seq: Seq(self.seq) })
     }
@@ -115,11 +116,11 @@ impl SessionDocument {
 
     /// # Errors
     /// If the document is malformed.
-    pub fn parse(json: &[u8]) -> Result<SessionDocument, String> {
+    pub fn parse(json: &[u8]) -> Result<SessionDocument, Malformed> {
         let wrapped: Result<Wrapped, _> = serde_json::from_slice(json);
         match wrapped {
             Ok(wrapped) => Ok(wrapped.session),
-            Err(_) => serde_json::from_slice(json).map_err(|error| error.to_string()),
+            Err(_) => serde_json::from_slice(json).map_err(Malformed::of),
         }
     }
 
@@ -182,9 +183,10 @@ impl SessionDocument {
 
     /// # Errors
     /// If the document is malformed.
-    pub fn row(&self, last_seq: Seq) -> Result<SessionRow, String> {
-        let time =
-            |text: &str| timestamp::parse(text).ok_or_else(|| format!("{text:?} is not a time"));
+    pub fn row(&self, last_seq: Seq) -> Result<SessionRow, Malformed> {
+        let time = |text: &str| {
+            timestamp::parse(text).ok_or_else(|| Malformed::from(format!("{text:?} is not a time")))
+        };
         let creator = self.creator_principal.as_ref();
         let tenant = creator.and_then(|creator| creator.tenant_id.clone());
         let tenant = self.tenant_id.clone().or(tenant).unwrap_or_else(|| "service".to_owned());

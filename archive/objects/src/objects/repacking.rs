@@ -33,7 +33,7 @@ impl<B: Bucket> Objects<B> {
     /// after the new ones were read back.
     pub(super) async fn convert_session(&self, session: &SessionId) -> ArchiveResult<u64> {
         let Some(document) = self.v1.session(session).await? else { return Ok(0) };
-        let row = document.row(Seq(0)).map_err(ArchiveError::BadData)?;
+        let row = document.row(Seq(0))?;
         let incarnation = NumberedLife::of(&row, 0).with_generation(document.generation);
         let bounds = self.v1.bounds(session).await?;
         let (first, last) = bounds.unwrap_or((Seq(1), Seq(0)));

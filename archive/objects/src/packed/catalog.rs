@@ -274,8 +274,7 @@ async fn living(
         let objects = Folder::new(folder.clone(), names).with_returned(&parts);
         let Some(history) = History::read(bucket, objects, &parts).await? else { continue };
         if let Some(earlier) = &found {
-            let row =
-                |it: &History| it.state.document.row(it.last()).map_err(ArchiveError::BadData);
+            let row = |it: &History| it.state.document.row(it.last()).map_err(ArchiveError::from);
             must_follow(&row(earlier)?, &row(&history)?)?;
         }
         found = Some(history);

@@ -196,7 +196,7 @@ impl Folder {
         name: &Name,
     ) -> ArchiveResult<Option<(Frame, SessionState)>> {
         if let Some(part) = self.returned.iter().find(|part| part.name == *name) {
-            return Ok(Some((part.clone(), part.state().map_err(ArchiveError::BadData)?)));
+            return Ok(Some((part.clone(), part.state()?)));
         }
         let key = self.key(name);
         let Some(Object { body, .. }) = bucket.get(&key).await? else { return Ok(None) };

@@ -81,7 +81,7 @@ impl History {
         let is_newer =
             |part: &&&Frame| head.is_none_or(|head| head.recency() < part.name.recency());
         let (frame, state) = match (parts.last().filter(is_newer), head) {
-            (Some(part), _) => ((*part).clone(), part.state().map_err(ArchiveError::BadData)?),
+            (Some(part), _) => ((*part).clone(), part.state()?),
             (None, Some(head)) => folder.get(bucket, &head).await?,
             (None, None) => return Ok(None),
         };

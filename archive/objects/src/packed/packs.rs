@@ -9,7 +9,7 @@ use model::ids::Micros;
 use super::name::EXTENSION;
 use super::part::Frame;
 use crate::bucket::{Bucket, Only, list_all};
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult, Malformed};
 use crate::formats::{digest, keys};
 
 /// The beginning of each zstd frame.
@@ -82,7 +82,10 @@ impl Pack {
                 }
             }
         }
-        Pack { frames, damage: why.map(|why: String| ArchiveError::damaged(key, &why).to_string()) }
+        Pack {
+            frames,
+            damage: why.map(|why: Malformed| ArchiveError::damaged(key, &why).to_string()),
+        }
     }
 }
 

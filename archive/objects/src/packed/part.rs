@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use zstd::bulk::Compressor;
 
 use super::name::Name;
+use crate::error::Malformed;
 use crate::formats::digest::{self, hex};
 use crate::formats::{ContextDocument, Line, SessionDocument};
 
@@ -162,15 +163,16 @@ impl Frame {
     ///
     /// # Errors
     /// If the part is malformed, here and below.
-    pub(crate) fn open(bytes: Bytes) -> Result<(Frame, SessionState), String> {
+    pub(crate) fn open(bytes: Bytes) -> Result<(Frame, SessionState), Malformed> {
         let mut line = Vec::new();
-        let decoder = zstd::stream::read::Decoder::with_buffer(&bytes[..]).map_err(text)?;
+        let decoder =
+            zstd::stream::read::Decoder::with_buffer(&bytes[..]).map_err(Malformed::of)?;
         let mut bounded = BufReader::new(decoder.take(ARCHIVE_PART_BYTES_MAX as u64));
-        bounded.read_until(b'\n', &mut line).map_err(text)?;
+        bounded.read_until(b'\n', &mut line).map_err(Malformed::of)?;
         drop(bounded);
-        let FirstLine { part, .. } = serde_json::from_slice(&line).map_err(text)?;
+        let FirstLine { part, .. } = serde_json::from_slice(&line).map_err(Malformed::of)?;
         if part.first == 0 || part.last < part.first - 1 {
-            return Err("it ends before it begins".to_owned());
+            return Err("it ends before it begins".into());
         }
         let row = part.state.row(Seq(0))?;
         let name = Name {
@@ -186,18 +188,19 @@ impl Frame {
             hash: digest::of_bytes(&bytes),
         };
         let incarnation = NumberedLife::of(&row, 0).with_generation(name.generation);
-        let record = part.record.map(|record| STANDARD.decode(record)).transpose().map_err(text)?;
+        let record =
+            part.record.map(|record| STANDARD.decode(record)).transpose().map_err(Malformed::of)?;
         let (document, context, record) = (part.state, part.context, record.map(Into::into));
         let state = SessionState { document, context, record, updated_at: row.updated_at };
         Ok((Frame { incarnation, name, bytes }, state))
     }
 
-    pub(crate) fn state(&self) -> Result<SessionState, String> {
+    pub(crate) fn state(&self) -> Result<SessionState, Malformed> {
         Frame::open(self.bytes.clone()).map(|(_, state)| state)
     }
 
     /// The part's events as clients see them.
-    pub fn lines(&self) -> Result<Vec<Line>, String> {
+    pub fn lines(&self) -> Result<Vec<Line>, Malformed> {
         let mut text = self.text()?;
         let start = line_start(self.incarnation.session().as_str());
         let ends: Vec<usize> = memchr_iter(b'\n', &text).collect();
@@ -205,7 +208,7 @@ impl Frame {
         for pair in ends.windows(2) {
             let (begin, end) = (pair[0] + 1, pair[1]);
             if !text[begin..end].starts_with(start.as_bytes()) {
-                return Err("a line belongs to another session".to_owned());
+                return Err("a line belongs to another session".into());
             }
             let brace = begin + start.len() - 1;
             text[brace] = b'{';
@@ -213,18 +216,18 @@ impl Frame {
         }
         let Name { first, end, .. } = self.name;
         if ranges.len() as u64 != end.seq.0 - (first.0 - 1) {
-            return Err(format!("it does not hold the events {first} to {}", end.seq));
+            return Err(format!("it does not hold the events {first} to {}", end.seq).into());
         }
         let text = Bytes::from(text);
         let line = |(seq, range)| Line { seq: Seq(seq), json: text.slice(range) };
         Ok((first.0..).zip(ranges).map(line).collect())
     }
 
-    fn text(&self) -> Result<Vec<u8>, String> {
+    fn text(&self) -> Result<Vec<u8>, Malformed> {
         let size = zstd::zstd_safe::get_frame_content_size(&self.bytes).ok().flatten();
         let size = size.and_then(|size| usize::try_from(size).ok());
         let size = size.filter(|size| *size <= ARCHIVE_PART_BYTES_MAX).ok_or("it is too large")?;
-        zstd::bulk::decompress(&self.bytes, size).map_err(text)
+        zstd::bulk::decompress(&self.bytes, size).map_err(Malformed::of)
     }
 
     /// The digest of its history up to an event that it has, or up to the one before its first.
@@ -263,8 +266,4 @@ pub(crate) fn overlap(mut earlier: Vec<Line>, new: &[Line]) -> Vec<Line> {
 
 pub(crate) fn json_bytes(lines: &[Line]) -> usize {
     lines.iter().map(|line| line.json.len()).sum()
-}
-
-fn text(error: impl ToString) -> String {
-    error.to_string()
 }

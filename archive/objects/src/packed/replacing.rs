@@ -9,7 +9,7 @@ use super::folder::{self, Folder};
 use super::name::Name;
 use super::part::{Frame, Part, SessionState};
 use crate::bucket::{Bucket, redaction_objects};
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult, Malformed};
 use crate::formats::{Redactions, digest};
 
 /// Applies all tombstones of an incarnation to its objects. Names show which objects lack a
@@ -85,7 +85,7 @@ impl SessionState {
 
 impl Frame {
     /// The part that was encoded.
-    pub(crate) fn part(&self) -> Result<Part, String> {
+    pub(crate) fn part(&self) -> Result<Part, Malformed> {
         let (lines, name) = (self.lines()?, self.name);
         // The name has the digest of the base, but not its seq.
         let mut base = name.end;
@@ -97,7 +97,7 @@ impl Frame {
             base = Point { seq: Seq(base.seq.0 - 1), digest };
         }
         if base.digest != name.base {
-            return Err("its events do not match its digest".to_owned());
+            return Err("its events do not match its digest".into());
         }
         let (incarnation, state) = (self.incarnation.clone(), self.state()?);
         Ok(Part {

@@ -7,7 +7,7 @@ use model::ids::Seq;
 use model::redaction::Ranges;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::ArchiveResult;
 use crate::formats::OwnerNote;
 use crate::formats::digest::hex;
 use crate::formats::sealed::{seal, unseal};
@@ -91,7 +91,7 @@ impl Holding {
         };
         let record = store.record(incarnation.session()).await?.filter(|it| it.is_of(incarnation));
         let row = document.row(record.as_ref().map_or(Seq(0), |it| it.last_seq));
-        let (row, record) = (Some(row.map_err(ArchiveError::BadData)?), record.map(|it| it.record));
+        let (row, record) = (Some(row?), record.map(|it| it.record));
         Ok(Holding { row, record, ..Holding::default() })
     }
 }

@@ -12,6 +12,7 @@ use model::reconcile::{Hold, Inventory, Order, Reconcile};
 use super::memory::{Memory as Bucket, done};
 use super::node::TestNode;
 use crate::archiver::reconcile::{self, Host, Memory, Peer, Report, Start};
+use crate::error::ArchiveResult;
 
 /// What a node's only shard, its data directory and its operator were told.
 #[derive(Debug, Default)]
@@ -41,7 +42,7 @@ impl Host for TestNode {
         Vec::new()
     }
 
-    async fn merge_restrictions(&self) -> Result<Option<String>, String> {
+    async fn merge_restrictions(&self) -> ArchiveResult<Option<String>> {
         Ok(None)
     }
 

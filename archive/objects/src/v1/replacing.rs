@@ -7,7 +7,7 @@ use super::checksums;
 use super::sessions::{TRIES, always_conflicts};
 use super::{listing, sessions, tenant_layout};
 use crate::bucket::{Bucket, Only, Put, put_if, redaction_objects};
-use crate::error::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult, Malformed};
 use crate::formats::chunk::Checksum;
 use crate::formats::{ContextDocument, Line, RecordDocument, Redactions, chunk, keys};
 
@@ -143,7 +143,7 @@ async fn change_record(
 async fn change(
     bucket: &impl Bucket,
     key: &str,
-    changed: impl Fn(&[u8]) -> Result<Option<String>, String>,
+    changed: impl Fn(&[u8]) -> Result<Option<String>, Malformed>,
 ) -> ArchiveResult<()> {
     for _ in 0..TRIES {
         let Some(object) = bucket.get(key).await? else { return Ok(()) };

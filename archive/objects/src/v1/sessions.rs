@@ -81,7 +81,7 @@ pub(super) async fn write_context(
     state: &ContextState,
     is_conditional: bool,
 ) -> ArchiveResult<()> {
-    let document = ContextDocument::new(row, state).map_err(ArchiveError::BadData)?;
+    let document = ContextDocument::new(row, state)?;
     let key = keys::context(&row.id);
     let mut has_session = false;
     for _ in 0..TRIES {

@@ -7,8 +7,10 @@ use std::io::Read;
 use std::path::Path;
 
 use model::config::{AWS_PROFILE, AWS_SHARED_CREDENTIALS_FILE, CredentialsFile, Variable};
+use objects::store::Malformed;
 
 use super::Keys;
+use crate::error::SetupError;
 
 /// A token has some kilobytes, and so has a profile.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -19,11 +21,12 @@ const INDIRECT: [&str; 4] = ["role_arn", "credential_process", "sso_session", "s
 ///
 /// # Errors
 /// If the file cannot be read, or does not have exactly one line.
-pub(super) fn token(variable: &Variable, path: &Path) -> Result<String, String> {
+pub(super) fn token(variable: &Variable, path: &Path) -> Result<String, SetupError> {
     let text = read(variable, path)?;
     let token = text.trim();
     if token.is_empty() || token.contains(char::is_control) {
-        return Err(format!("{}: {} must have one line, the token", variable.name, path.display()));
+        let (name, path) = (variable.name, path.display());
+        return Err(SetupError(format!("{name}: {path} must have one line, the token")));
     }
     Ok(token.to_owned())
 }
@@ -32,15 +35,18 @@ pub(super) fn token(variable: &Variable, path: &Path) -> Result<String, String> 
 ///
 /// # Errors
 /// If the file cannot be read, or has no keys for the profile.
-pub(super) fn profile(file: &CredentialsFile) -> Result<Keys, String> {
+pub(super) fn profile(file: &CredentialsFile) -> Result<Keys, SetupError> {
     let text = read(&AWS_SHARED_CREDENTIALS_FILE, &file.path)?;
     let (variable, name, path) = (AWS_PROFILE.name, &file.profile, file.path.display());
     let settings = section(&text, name)
-        .ok_or_else(|| format!("{variable}: {path} has no profile [{name}]"))?;
-    let problem = |what: String| format!("{variable}: the profile [{name}] of {path} {what}");
+        .ok_or_else(|| SetupError(format!("{variable}: {path} has no profile [{name}]")))?;
+    let problem =
+        |what: Malformed| SetupError(format!("{variable}: the profile [{name}] of {path} {what}"));
     // Keys next to such a setting belong to another identity than the profile's.
     if let Some(setting) = INDIRECT.iter().find(|setting| settings.contains_key(**setting)) {
-        return Err(problem(format!("has {setting}; only profiles with keys are supported")));
+        return Err(problem(
+            format!("has {setting}; only profiles with keys are supported").into(),
+        ));
     }
     let names = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
     Keys::from_fields(names, |name| settings.get(name).copied()).map_err(problem)
@@ -70,14 +76,14 @@ fn without_comment(line: &str) -> &str {
     line[..end.unwrap_or(line.len())].trim()
 }
 
-fn read(variable: &Variable, path: &Path) -> Result<String, String> {
+fn read(variable: &Variable, path: &Path) -> Result<String, SetupError> {
     let (name, shown) = (variable.name, path.display());
     let mut text = String::new();
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text))
-        .map_err(|error| format!("{name}: cannot read {shown}: {error}"))?;
+        .map_err(|error| SetupError(format!("{name}: cannot read {shown}: {error}")))?;
     if FILE_BYTES_MAX < text.len() as u64 {
-        return Err(format!("{name}: {shown} has more than {FILE_BYTES_MAX} bytes"));
+        return Err(SetupError(format!("{name}: {shown} has more than {FILE_BYTES_MAX} bytes")));
     }
     Ok(text)
 }

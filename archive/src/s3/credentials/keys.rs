@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use model::json::Json;
+use objects::store::Malformed;
 use rusoto_credential::StaticProvider;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -27,7 +28,7 @@ impl Keys {
     pub(super) fn from_fields<'a>(
         names: [&str; 3],
         field: impl Fn(&str) -> Option<&'a str>,
-    ) -> Result<Keys, String> {
+    ) -> Result<Keys, Malformed> {
         let optional = |name: &str| match field(name).map(str::trim) {
             None | Some("") => Ok(None),
             Some(value) if value.contains(char::is_control) => {
@@ -45,7 +46,7 @@ impl Keys {
     ///
     /// # Errors
     /// What the response lacks.
-    pub(super) fn from_xml(text: &str) -> Result<Keys, String> {
+    pub(super) fn from_xml(text: &str) -> Result<Keys, Malformed> {
         let field = |name: &str| element(text, name);
         Keys::from_fields(["AccessKeyId", "SecretAccessKey", "SessionToken"], field)?
             .expiring(field("Expiration"))
@@ -55,7 +56,7 @@ impl Keys {
     ///
     /// # Errors
     /// What the response lacks.
-    pub(super) fn from_json(text: &str) -> Result<Keys, String> {
+    pub(super) fn from_json(text: &str) -> Result<Keys, Malformed> {
         let members = Json::parse(text).map_err(|_| "is not JSON")?.as_object().unwrap_or_default();
         let texts: BTreeMap<_, _> =
             members.into_iter().filter_map(|(name, json)| Some((name, json.as_str()?))).collect();
@@ -64,7 +65,7 @@ impl Keys {
             .expiring(field("Expiration"))
     }
 
-    fn expiring(self, time: Option<&str>) -> Result<Keys, String> {
+    fn expiring(self, time: Option<&str>) -> Result<Keys, Malformed> {
         let time = time.map(|time| OffsetDateTime::parse(time.trim(), &Rfc3339)).transpose();
         let time = time.map_err(|_| "has an Expiration that is no time of RFC 3339")?;
         Ok(Keys { expires: time.map(SystemTime::from), ..self })

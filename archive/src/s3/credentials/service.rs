@@ -9,7 +9,9 @@ use http_body_util::Full;
 use hyper::{Request, Response};
 use model::config::ServiceUrl;
 use model::json::Json;
+use objects::store::{ArchiveError, ArchiveResult};
 
+use crate::error::SetupError;
 use crate::retry::{self, Retries, User};
 use crate::s3::response::{WORDS_MAX, element, redact};
 use crate::s3::wire::Wire;
@@ -42,7 +44,7 @@ pub(super) struct Call<'a> {
 impl Service {
     /// # Errors
     /// If the URL needs TLS and the system has no CA certificates.
-    pub(super) fn new(url: &ServiceUrl, user: User) -> Result<Service, String> {
+    pub(super) fn new(url: &ServiceUrl, user: User) -> Result<Service, SetupError> {
         let wire = Wire::new(url.secure, &url.authority)?;
         Ok(Service { url: url.clone(), wire, retries: Retries::new(user) })
     }
@@ -51,7 +53,7 @@ impl Service {
     ///
     /// # Errors
     /// The cause, in one line without secrets.
-    pub(super) async fn call(&self, call: Call<'_>) -> Result<String, String> {
+    pub(super) async fn call(&self, call: Call<'_>) -> ArchiveResult<String> {
         let (began, mut attempts) = (Instant::now(), 0);
         let response = loop {
             let response = self.attempt(&call).await;
@@ -64,7 +66,9 @@ impl Service {
             let is_retried = (is_transient && attempts < TRIES_MIN)
                 || self.retries.is_retried(is_transient, attempts, began);
             if !is_retried {
-                break response.map_err(|error| format!("{self} cannot be reached: {error}"))?;
+                break response.map_err(|error| {
+                    ArchiveError::Transient(format!("{self} cannot be reached: {error}"))
+                })?;
             }
             retry::pause(attempts).await;
         };
@@ -79,10 +83,11 @@ impl Service {
         let path = Some(&*self.url.path).filter(|path| *path != "/");
         let cause = redact(&redact(&cause.join(": "), call.secrets), path.as_slice());
         let cause: String = cause.replace(char::is_control, " ").chars().take(WORDS_MAX).collect();
-        Err(format!("{self} responded {status} {cause}").trim_end().to_owned())
+        let text = format!("{self} responded {status} {cause}");
+        Err(ArchiveError::Transient(text.trim_end().to_owned()))
     }
 
-    async fn attempt(&self, call: &Call<'_>) -> Result<Response<Bytes>, String> {
+    async fn attempt(&self, call: &Call<'_>) -> ArchiveResult<Response<Bytes>> {
         let mut request = Request::builder()
             .method(call.method)
             .uri(format!("{}{}", self.url.path, call.path))
@@ -96,9 +101,12 @@ impl Service {
             request = request.header(name, value);
         }
         let body = Full::new(Bytes::copy_from_slice(call.body.as_bytes()));
-        let request = request.body(body).map_err(|error| error.to_string())?;
+        let request =
+            request.body(body).map_err(|error| ArchiveError::Transient(error.to_string()))?;
         let response = tokio::time::timeout(TIMEOUT, self.wire.send(request, RESPONSE_BYTES_MAX));
-        response.await.map_err(|_| format!("no response within {} s", TIMEOUT.as_secs()))?
+        response.await.map_err(|_| {
+            ArchiveError::Transient(format!("no response within {} s", TIMEOUT.as_secs()))
+        })?
     }
 }
 

@@ -7,10 +7,12 @@ use model::config::{
     AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE, AWS_WEB_IDENTITY_TOKEN_FILE, ContainerAuthorization,
     CredentialsFile, S3Credentials, Secret, Variable, WebIdentity,
 };
+use objects::store::{ArchiveError, ArchiveResult, Malformed};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::service::{Call, Service};
 use super::{Keys, file};
+use crate::error::SetupError;
 use crate::retry::User;
 
 /// The shortest time between two renewals, and the time after which a file is read again.
@@ -34,7 +36,7 @@ impl Source {
     ///
     /// # Errors
     /// If the file cannot be used, or the service needs TLS that is unavailable.
-    pub(super) fn new(settings: &S3Credentials, user: User) -> Result<Source, String> {
+    pub(super) fn new(settings: &S3Credentials, user: User) -> Result<Source, SetupError> {
         Ok(match settings {
             S3Credentials::Keys(keys) => Source::Fixed(Keys {
                 id: keys.access_key_id.to_string(),
@@ -67,7 +69,7 @@ impl Source {
     ///
     /// # Errors
     /// The cause, in one line without secrets.
-    pub(super) async fn fetch(&self) -> Result<Keys, String> {
+    pub(super) async fn fetch(&self) -> ArchiveResult<Keys> {
         match self {
             Source::Fixed(keys) => Ok(keys.clone()),
             Source::WebIdentity(sts, identity) => assume_role(sts, identity).await,
@@ -94,7 +96,7 @@ impl Source {
     }
 }
 
-async fn assume_role(sts: &Service, identity: &WebIdentity) -> Result<Keys, String> {
+async fn assume_role(sts: &Service, identity: &WebIdentity) -> ArchiveResult<Keys> {
     let token = read_token(AWS_WEB_IDENTITY_TOKEN_FILE, &identity.token_file).await?;
     let encode = |text: &str| utf8_percent_encode(text, FORM_ESCAPED).to_string();
     let encoded_token = encode(&token);
@@ -117,7 +119,7 @@ async fn assume_role(sts: &Service, identity: &WebIdentity) -> Result<Keys, Stri
 async fn container(
     service: &Service,
     authorization: &ContainerAuthorization,
-) -> Result<Keys, String> {
+) -> ArchiveResult<Keys> {
     let token = match authorization {
         ContainerAuthorization::None => None,
         ContainerAuthorization::Token(token) => Some(text(token)),
@@ -132,7 +134,7 @@ async fn container(
 }
 
 /// Speaks IMDSv2 only: every instance supports it, and many forbid version 1.
-async fn instance(service: &Service) -> Result<Keys, String> {
+async fn instance(service: &Service) -> ArchiveResult<Keys> {
     let header = Some(("x-aws-ec2-metadata-token-ttl-seconds", "300"));
     let call = Call { method: "PUT", path: "latest/api/token", header, ..Call::default() };
     let token = service.call(call).await?;
@@ -140,27 +142,33 @@ async fn instance(service: &Service) -> Result<Keys, String> {
     let (header, secrets) = (Some(("x-aws-ec2-metadata-token", token)), &[token]);
     let call = Call { method: "GET", path: INSTANCE_ROLES, header, body: "", secrets };
     let roles = service.call(call).await;
-    let roles = roles.map_err(|error| format!("cannot find the instance's role: {error}"))?;
-    let role = roles.split_whitespace().next().ok_or_else(|| malformed(service, "has no role"))?;
+    let roles = roles.map_err(|error| {
+        ArchiveError::Transient(format!("cannot find the instance's role: {error}"))
+    })?;
+    let role =
+        roles.split_whitespace().next().ok_or_else(|| malformed(service, &"has no role".into()))?;
     let path = format!("{INSTANCE_ROLES}{role}");
     let call = Call { method: "GET", path: &path, header, body: "", secrets };
     Keys::from_json(&service.call(call).await?).map_err(|what| malformed(service, &what))
 }
 
-fn malformed(service: &Service, what: &str) -> String {
-    format!("the response of {service} {what}")
+fn malformed(service: &Service, what: &Malformed) -> ArchiveError {
+    ArchiveError::Transient(format!("the response of {service} {what}"))
 }
 
-async fn read_token(variable: Variable, path: &Path) -> Result<String, String> {
+async fn read_token(variable: Variable, path: &Path) -> ArchiveResult<String> {
     let path = path.to_owned();
     blocking(move || file::token(&variable, &path)).await
 }
 
-/// Reads a file on another thread, so that a slow volume delays no request.
+/// Reads a file on another thread, so that a slow volume delays no request. Another program
+/// replaces the file, so a retry may succeed.
 async fn blocking<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?
+    read: impl FnOnce() -> Result<T, SetupError> + Send + 'static,
+) -> ArchiveResult<T> {
+    let read = tokio::task::spawn_blocking(read).await;
+    let read = read.map_err(|error| ArchiveError::Transient(error.to_string()))?;
+    read.map_err(|SetupError(why)| ArchiveError::Transient(why))
 }
 
 /// The secrets of these settings come from variables, which are text.

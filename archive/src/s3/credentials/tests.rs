@@ -31,6 +31,7 @@ struct World {
 
 impl World {
     fn new() -> World {
+        services::watch_test();
         let issuer = KeyIssuer::start(TOKEN);
         let store = MemoryStore::start_for(&issuer);
         let world = World { issuer, store, directory: TempDir::in_memory(), user: User::Server };
@@ -73,7 +74,9 @@ impl World {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let environment = variables.iter().chain(more).map(owned).collect();
         match ArchiveSettings::read(&environment).unwrap().adapter {
-            Adapter::S3(settings) => S3Bucket::new(&settings, self.user),
+            Adapter::S3(settings) => {
+                S3Bucket::new(&settings, self.user).map_err(|error| error.to_string())
+            }
             other => panic!("{other}"),
         }
     }
@@ -295,7 +298,9 @@ async fn a_command_waits_for_a_busy_source() {
     world.issuer.set_fault(Some(("503 Busy", "")));
     let bucket = world.open("container");
     let recover = async {
+        let began = Instant::now();
         while world.issuer.requests() < 4 && bucket.credentials.failure().is_none() {
+            assert!(began.elapsed() < Duration::from_secs(60), "the request is not retried");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         world.issuer.set_fault(None);

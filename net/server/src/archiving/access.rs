@@ -1,6 +1,6 @@
 //! Passes the requests of shards and APIs to the archive's threads.
 
-use archive::{ArchiveError, Archiver, RedactionTombstone, Writer};
+use archive::{ArchiveError, ArchiveResult, Archiver, Reader, RedactionTombstone, Writer};
 use model::ending::OldVersions;
 use model::ids::SessionId;
 use model::reconcile::KnownSession;
@@ -10,6 +10,17 @@ use shard::effect::{ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Complet
 
 #[derive(Debug)]
 pub(crate) struct ArchiveAccess(pub(crate) Archiver);
+
+impl ArchiveAccess {
+    /// The APIs do not know the archive's errors, and only pass their texts on.
+    fn look_up<T: Send + 'static>(
+        &self,
+        read: impl AsyncFnOnce(&Reader) -> ArchiveResult<T> + Send + 'static,
+    ) -> Lookup<T> {
+        let found = self.0.look_up(read);
+        Box::pin(async { found.await.map_err(|error| error.to_string()) })
+    }
+}
 
 impl Archive for ArchiveAccess {
     fn read(&self, request: ArchiveRead) -> PendingCompletion {
@@ -56,11 +67,11 @@ impl Archive for ArchiveAccess {
 
 impl ArchiveLookup for ArchiveAccess {
     fn session(&self, id: SessionId) -> Lookup<Option<KnownSession>> {
-        self.0.look_up(async move |reader| reader.known_session(&id).await)
+        self.look_up(async move |reader| reader.known_session(&id).await)
     }
 
     fn marked_lives(&self) -> Lookup<Vec<MarkedLife>> {
-        self.0.look_up(async |reader| {
+        self.look_up(async |reader| {
             let tombstones = reader.all_deletions().await?;
             Ok(Vec::from_iter(
                 tombstones.iter().map(|tombstone| MarkedLife::of(&tombstone.incarnation)),
@@ -69,7 +80,7 @@ impl ArchiveLookup for ArchiveAccess {
     }
 
     fn marked_ranges(&self) -> Lookup<Vec<MarkedRange>> {
-        self.0.look_up(async |reader| {
+        self.look_up(async |reader| {
             let range = |RedactionTombstone { incarnation, redaction }| MarkedRange {
                 life: MarkedLife::of(&incarnation),
                 from: redaction.from.0,

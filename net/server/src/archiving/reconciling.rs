@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use archive::reconcile::{Host, Memory, Peer, PeerArchive, Report, Start};
-use archive::{ArchivedRestrictions, Archiver};
+use archive::{ArchiveError, ArchiveResult, ArchivedRestrictions, Archiver};
 use model::api::Reply;
 use model::cluster::NodeName;
 use model::config::{Adapter, LOST_ARCHIVES, ServeConfig};
@@ -143,7 +143,7 @@ fn peer(report: &[u8]) -> Peer {
 
 fn load(data_dir: &Path) -> Result<Memory, String> {
     let json = archive_memory::read(data_dir).map_err(|error| error.to_string())?;
-    json.map_or(Ok(Memory::default()), |it| Memory::parse(&it))
+    json.map_or(Ok(Memory::default()), |it| Memory::parse(&it).map_err(|error| error.to_string()))
 }
 
 /// A full or failing disk has its own reports, and the task retries.
@@ -180,16 +180,16 @@ impl Host for Core<'_> {
         peers
     }
 
-    async fn merge_restrictions(&self) -> Result<Option<String>, String> {
-        let archived = ArchivedRestrictions::read(self.worker).await;
+    async fn merge_restrictions(&self) -> ArchiveResult<Option<String>> {
         let ArchivedRestrictions { restrictions, damage } =
-            archived.map_err(|it| it.to_string())?;
+            ArchivedRestrictions::read(self.worker).await?;
 
         let operator = self.operator.clone();
         self.on_core(async move |gateway| {
             operator.merge_restrictions(gateway, &restrictions).await
         })
-        .await?;
+        .await
+        .map_err(ArchiveError::Transient)?;
         self.auth.callers.set_awaits_archive(false);
         Ok(damage)
     }

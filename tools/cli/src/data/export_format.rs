@@ -61,7 +61,7 @@ pub(crate) enum Line {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Export {
     pub(crate) format: u32,
-    /// Suspensions and revocations. Older versions ignore them.
+    /// Suspensions and revocations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restrictions: Option<JsonBuf>,
 }
@@ -116,8 +116,8 @@ pub(crate) struct SessionLine {
     /// Digests of this line and of the events. Exports of older versions have none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     digests: Vec<Digest>,
-    /// In hexadecimal, unless it is 0. The line's digest leaves out this member and the next one:
-    /// older versions drop both before they compute it.
+    /// In hexadecimal, unless it is 0. The line's digest leaves out this member and the next one,
+    /// as it does in all released exports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     generation: Option<String>,
     /// In base64. It has its own checksum.
@@ -250,7 +250,11 @@ impl SessionLine {
             producers: known(state.producers),
             idempotency_keys: known(state.keys),
             producer_batches: known(state.batches),
-            state: made.context.map(|context| StateDocument::new(context, window)).transpose()?,
+            state: made
+                .context
+                .map(|context| StateDocument::new(context, window))
+                .transpose()
+                .map_err(|error| error.to_string())?,
             digests: Vec::new(),
             generation: None,
             record: None,

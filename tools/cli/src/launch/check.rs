@@ -57,7 +57,9 @@ fn check_tables(archive: &ArchiveSettings) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let line = match Browser::new(archive).and_then(|browser| Ok(browser.database_fault()?)) {
+    let browser = Browser::new(archive).map_err(|error| error.to_string());
+    let fault = browser.and_then(|it| it.database_fault().map_err(|error| error.to_string()));
+    let line = match fault {
         Ok(None) => return Ok(()),
         Ok(Some(DatabaseFault::Refused(why))) => {
             return Err(Failure::configuration(format!("a server would archive nothing: {why}")));

@@ -18,7 +18,7 @@ use objects::ownership::{self, Claim, Claimant, Holder, NodeDirectory, Ownership
 use objects::packed::catalog::{Catalog, Tombstones};
 use objects::packed::folder;
 use objects::packed::part::{Part, SessionState};
-use objects::store::{ArchiveError, ArchiveResult, Browse, Identity, Layout, Store, WriteOutcome};
+use objects::store::{ArchiveResult, Browse, Identity, Layout, Store, WriteOutcome};
 
 use crate::base::count::{Counters, Reached};
 use crate::base::dice::{Concern, Dice};
@@ -212,7 +212,7 @@ impl Rival {
             Layout::Mixed | Layout::Packed => restore().await?.map(|it| it.state.document),
         };
         let Some(document) = document else { return Ok(()) };
-        let row = document.row(Seq(0)).map_err(ArchiveError::BadData)?;
+        let row = document.row(Seq(0))?;
         let at = Micros(row.created_at.0 + self.contest.now.get());
         let row = SessionRow { created_at: at, updated_at: at, ..row };
         let life = NumberedLife::of(&row, 0);

@@ -72,6 +72,7 @@ const ORDERS: &[(&str, Layers)] = &[
     (
         "archive/src/",
         &[
+            &["error"],
             &["calls", "retry", "tls"],
             &["clock", "directory", "postgres", "s3"],
             &["any_store"],

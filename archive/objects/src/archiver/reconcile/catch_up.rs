@@ -73,10 +73,7 @@ impl<H: Host> Reconciler<'_, H> {
         if !self.memory().is_copy {
             return Ok(None);
         }
-        self.with_retries(async || {
-            self.host.merge_restrictions().await.map_err(ReconcileError::Restrictions)
-        })
-        .await
+        self.with_retries(async || self.host.merge_restrictions().await).await
     }
 
     /// Only a known copy repeats deletions. Any other node may be an original whose archive a copy

@@ -23,8 +23,6 @@ pub(super) enum ReconcileError {
     /// The archive has declined a write that begins with this event.
     EventDeclined(Seq),
     RedactionsNotRepeated,
-    /// The host's description of why it cannot merge the archive's restrictions.
-    Restrictions(String),
     /// The repair of one session has failed.
     OfSession(SessionId, Box<ReconcileError>),
 }
@@ -48,7 +46,6 @@ impl fmt::Display for ReconcileError {
             Self::EventUnavailable(seq) => write!(f, "event {seq} is unavailable"),
             Self::EventDeclined(seq) => write!(f, "the archive has not stored event {seq}"),
             Self::RedactionsNotRepeated => f.write_str("some redactions could not be repeated"),
-            Self::Restrictions(why) => f.write_str(why),
             Self::OfSession(session, error) => write!(f, "session {session}: {error}"),
         }
     }

@@ -3,6 +3,7 @@
 use model::ids::ArchiveId;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Malformed;
 use crate::formats::digest::hex;
 use crate::formats::sealed::{seal, unseal};
 
@@ -79,7 +80,7 @@ impl Memory {
 
     /// # Errors
     /// If the document is damaged.
-    pub fn parse(json: &[u8]) -> Result<Memory, String> {
+    pub fn parse(json: &[u8]) -> Result<Memory, Malformed> {
         unseal(json)
     }
 }

@@ -266,7 +266,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         if redactions.after_state(frame.name.end.seq, frame.name.updated_at).is_empty() {
             return Ok(frame.clone());
         }
-        let mut part = frame.part().map_err(ArchiveError::BadData)?;
+        let mut part = frame.part()?;
         part.mask(&redactions);
         Ok(part.encode())
     }

@@ -83,7 +83,7 @@ fn check(browser: &Browser, row: &SessionRow, progress: &Progress) -> (u64, Vec<
         }
         None => find_gaps(browser, row),
     };
-    let record = browser.record(&row.id).map_err(String::from).and_then(|record| {
+    let record = browser.record(&row.id).map_err(|error| error.to_string()).and_then(|record| {
         record.map_or(Ok(()), |(_, bytes)| SessionRecord::read(&bytes).map(drop))
     });
     let others = browser.verify(&row.id).unwrap_or_else(|error| vec![error.to_string()]);

@@ -1,6 +1,6 @@
 //! Reads one session of an archive.
 
-use archive::{Attachment, Browser, Members};
+use archive::{ArchiveError, Attachment, Browser, Members};
 use model::api::{Event, SessionRow};
 use model::expiry::Expiry;
 use model::history::{ContextState, Import, ImportedSession, OptionalFields};
@@ -29,7 +29,9 @@ impl<'a> ArchivedSession<'a> {
     pub(crate) fn open(browser: &'a Browser, session: Attachment) -> Result<Self, String> {
         let last = match session.packed {
             Some(_) => session.row.last_seq,
-            None => browser.bounds(&session.row.id)?.map_or(Seq(0), |(_, last)| last),
+            None => {
+                browser.bounds(&session.row.id).map_err(reason)?.map_or(Seq(0), |(_, last)| last)
+            }
         };
         let Attachment { row, generation, packed } = session;
         let record = packed.map(|packed| packed.record);
@@ -38,7 +40,7 @@ impl<'a> ArchivedSession<'a> {
 
     /// `None` if the archive lacks the id, or has a session that was created at another time.
     pub(crate) fn find(browser: &'a Browser, life: &Life) -> Result<Option<Self>, String> {
-        let found = browser.attachment(&life.session)?;
+        let found = browser.attachment(&life.session).map_err(reason)?;
         let found = found.filter(|it| it.row.created_at == life.created_at);
         found.map(|session| ArchivedSession::open(browser, session)).transpose()
     }
@@ -58,7 +60,8 @@ impl<'a> ArchivedSession<'a> {
         let recorded = match &self.record {
             Some(bytes) => Some(Recorded::read(bytes)?),
             None => {
-                self.browser.record(&self.row.id)?.map(|it| Recorded::read(&it.1)).transpose()?
+                let record = self.browser.record(&self.row.id).map_err(reason)?;
+                record.map(|it| Recorded::read(&it.1)).transpose()?
             }
         };
         Ok(recorded.filter(|Recorded { state, .. }| {
@@ -91,7 +94,8 @@ impl<'a> ArchivedSession<'a> {
             let wanted = self.ahead.iter().filter(|(seq, _)| (first..=last).contains(seq));
             return Ok(wanted.cloned().collect());
         }
-        let events = self.browser.events(&self.row.id, first)?.into_iter().zip(first.0..=last.0);
+        let events = self.browser.events(&self.row.id, first).map_err(reason)?;
+        let events = events.into_iter().zip(first.0..=last.0);
         self.confirm_life()?;
         let text = |(Event { seq, json, .. }, _)| {
             let text = String::from_utf8(json.into());
@@ -130,14 +134,15 @@ impl<'a> ArchivedSession<'a> {
 
     /// The state of a context or a conversation, and the message after which it was so.
     pub(crate) fn context(&self) -> Result<Option<(Seq, ContextState)>, String> {
-        let Some(context) = self.browser.context(&self.row.id)? else { return Ok(None) };
+        let context = self.browser.context(&self.row.id).map_err(reason)?;
+        let Some(context) = context else { return Ok(None) };
         self.confirm_life()?;
         Ok(Some(context.into_state()))
     }
 
     /// Checks that what was just read belongs to this life: a cluster may still use the archive.
     fn confirm_life(&self) -> Result<(), String> {
-        match self.browser.session(&self.row.id)? {
+        match self.browser.session(&self.row.id).map_err(reason)? {
             Some(row) if row.created_at == self.row.created_at => Ok(()),
             Some(_) | None => Err("it was deleted from the archive meanwhile".to_owned()),
         }
@@ -172,4 +177,9 @@ impl<'a> ArchivedSession<'a> {
         };
         Ok(SessionState::new(rest, extras, row.expires_at))
     }
+}
+
+/// A command reports why it cannot read a session, and continues with the next one.
+fn reason(error: ArchiveError) -> String {
+    error.to_string()
 }

@@ -1,6 +1,6 @@
 //! Opens the archive that a command was given.
 
-use archive::Browser;
+use archive::{ArchiveResult, Browser};
 use model::config::{Adapter, ArchiveSettings};
 use model::ids::{ArchiveId, SessionId};
 use model::intent::{Restrictions, restriction_copies};
@@ -22,7 +22,7 @@ pub(crate) struct GivenArchive {
 impl GivenArchive {
     /// # Errors
     /// If the archive cannot be read.
-    pub(crate) fn new(browser: Browser, settings: &ArchiveSettings) -> Result<Self, String> {
+    pub(crate) fn new(browser: Browser, settings: &ArchiveSettings) -> ArchiveResult<Self> {
         Ok(GivenArchive { id: browser.id()?, browser, place: settings.adapter.to_string() })
     }
 
@@ -30,7 +30,8 @@ impl GivenArchive {
     /// hold them. Damage is only reported, so that it does not block the restore of the chats.
     pub(crate) fn restrictions(&self) -> (Restrictions, Vec<SessionId>) {
         let read = |id: &SessionId| -> Result<Option<Restrictions>, String> {
-            let Some(row) = self.browser.session(id)? else { return Ok(None) };
+            let row = self.browser.session(id).map_err(|error| error.to_string())?;
+            let Some(row) = row else { return Ok(None) };
             let metadata = Json::parse(&*row.metadata).unwrap_or_default();
             Restrictions::from_json(metadata).map(Some).ok_or_else(|| format!("{id} is malformed"))
         };
@@ -63,7 +64,8 @@ pub(crate) fn configured_archive(flags: ArchiveFlags) -> Option<GivenArchive> {
         if settings.adapter == Adapter::None {
             return Ok(None);
         }
-        GivenArchive::new(Browser::new(&settings)?, &settings).map(Some)
+        let browser = Browser::new(&settings).map_err(|error| error.to_string())?;
+        GivenArchive::new(browser, &settings).map(Some).map_err(|error| error.to_string())
     };
     let note = |why| output::note(&escaped(&format!("the archive is not used: {why}")));
     open().map_err(note).ok()?

@@ -48,7 +48,7 @@ impl Replay {
     /// # Errors
     /// If it is malformed.
     pub(crate) fn add(&mut self, seq: Seq, json: &str) -> Result<Micros, String> {
-        let wrong = |error: String| format!("event {seq}: {error}");
+        let wrong = |error| format!("event {seq}: {error}");
         let event = Members::read(json.as_bytes()).map_err(wrong)?;
         self.state.record = None;
         let (rest, at) = (&mut self.state.rest, event.at().map_err(wrong)?);

@@ -9,6 +9,7 @@ use model::ids::{ArchiveId, Seq, SessionId, ShardId};
 use model::reconcile::{Order, Reconcile};
 use model::request::Query;
 use objects::archiver::reconcile::{Host, Memory, Peer, Report};
+use objects::store::ArchiveResult;
 
 use super::transport::Core;
 
@@ -55,7 +56,7 @@ impl Host for Core {
     }
 
     /// Simulated clients have no tokens, so no order restricts them.
-    async fn merge_restrictions(&self) -> Result<Option<String>, String> {
+    async fn merge_restrictions(&self) -> ArchiveResult<Option<String>> {
         Ok(None)
     }
 

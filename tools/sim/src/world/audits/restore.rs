@@ -65,7 +65,8 @@ impl World {
             // A session stays in the layout `v1` if it has not changed since the switch.
             let document = at_once(Objects::new(self.archive_store.frozen(), 1).session(id));
             let document = document.map_err(|error| error.to_string())?;
-            let archived = document.map(|document| document.row(row.last_seq)).transpose()?;
+            let archived = document.map(|document| document.row(row.last_seq)).transpose();
+            let archived = archived.map_err(|error| error.to_string())?;
             // A restore counts a TTL from the last event, which no document has.
             let renewed = row.ttl_seconds.zip(row.last_event_at);
             let renewed = renewed.map(|(ttl, at)| Micros(at.0 + u64::from(ttl) * 1_000_000));
