@@ -387,7 +387,7 @@ impl<'a> Fields<'a> {
     ) -> Result<Fields<'a>, Problem> {
         let kind = text("type", members.kind)?.ok_or_else(|| wrong("type", members.kind, TEXT))?;
         if run.is_some() && kind.decoded == RUN_ENDED {
-            // Readers of earlier releases would take it for the end.
+            // A reader that checks only the type would take it for the end.
             return Err(wrong("type", members.kind, "another one: the server ends runs"));
         }
         let bare = bare

@@ -136,7 +136,7 @@ impl ClientView {
                  \"parts\":{parts},\"inserted_at\":\"{inserted_at}\"}}}}"
             )
         });
-        // Events of older servers have no `compacted_from`; it was always the first message.
+        // An event that was stored without `compacted_from` began at the first message.
         let left = payload.compacted_to.map(|to| (payload.compacted_from.unwrap_or(1), to));
         let compaction = left.map(|left| compacted(*version, left));
         let window =

@@ -21,7 +21,7 @@ pub(super) struct Beginning {
     pub(super) session: SessionId,
     /// The last event; `None` for the newest.
     pub(super) seq: Option<Seq>,
-    /// Whether the server chooses the id, also if the request has one for older servers.
+    /// Whether the server chooses the id, even if the request has one.
     pub(super) shares: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Collects the nodes' status reports, for operators. A report is requested as a page of events, so
-//! that nodes of any version can answer: an older one replies that it knows no such session.
+//! Collects the nodes' status reports, for operators. A report is requested as a page of events of
+//! a reserved session, so it needs no message of its own.
 
 use bytes::Bytes;
 use model::api::{Event, EventsPage, Reply};

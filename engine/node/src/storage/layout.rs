@@ -9,7 +9,7 @@
 //!     checkpoint-0000000000000001   the state at one moment
 //!     table-0000000000000001        records of sessions; the checkpoint names its tables
 //!     snapshot-0000000000000001     one group's sessions, taken over from another node
-//!     reserve.tmp                   allocated space for a full disk; 0.3.0 removes it by its suffix
+//!     reserve.tmp                   allocated space for a full disk
 //!     *.tmp                         a file that is not published yet; removed at the next start
 //! ```
 

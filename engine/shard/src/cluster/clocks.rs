@@ -6,7 +6,7 @@ use model::limits::CLOCK_ERROR_MAX;
 
 /// The time between two messages with a node's clock.
 pub(crate) const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a sample counts. A node of 0.6.0 sends one every ten seconds at most.
+/// How long a sample counts. Several messages may be late or lost.
 const SAMPLE_TTL: Duration = Duration::from_secs(12);
 /// The time in which a node reads the samples that have waited while its process was paused.
 const BACKLOG_TIME: Duration = Duration::from_millis(500);

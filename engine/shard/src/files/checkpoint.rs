@@ -46,7 +46,7 @@ const FORMAT_TABLES: u16 = 6;
 const FORMAT_SUPERSEDED: u16 = 7;
 /// The same with a snapshot file. Used only while that file replaces the sessions of a group.
 const FORMAT_REPLACING: u16 = 8;
-/// A group's first flag. Without it, an earlier release might write a checkpoint of format 2.
+/// A group's first flag. Without it, 0.7.0 might write a checkpoint of format 2.
 const LATER_COMMANDS: u16 = 1;
 /// In place of the live bytes of a chunk that has no count.
 const UNCOUNTED: u64 = u64::MAX;
@@ -84,7 +84,7 @@ pub struct StoredIn {
     /// A group whose records are not all of its last entry, and the snapshot file that has its
     /// state.
     pub replacing: Option<(GroupId, u64)>,
-    /// The bytes in use of each of the head's chunks, or of none. Earlier releases ignore them.
+    /// The bytes in use of each of the head's chunks, or of none, as in 0.3.0.
     pub live_bytes: Vec<Option<u64>>,
 }
 

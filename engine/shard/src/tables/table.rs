@@ -23,7 +23,7 @@ use crate::effect::{DiskOp, FileName, ReadId};
 use crate::wal::LogIdentity;
 
 /// The bit of [`TableMark::sections`] which says that the filter also has the lists' keys. No
-/// section has the number 0, so 0.5.0 ignores the bit, and the tables that it writes lack it.
+/// section has the number 0, so the bit is free. Tables up to 0.5.0 lack it.
 pub(crate) const LISTS_FILTERED: u16 = 1;
 
 /// A table as a checkpoint names it.
@@ -33,8 +33,7 @@ pub struct TableMark {
     pub pages: u32,
     /// The place of the index and the filter in the file.
     pub index: Range<u64>,
-    /// The records and forks in the filter. 0.5.0 checks a repaired index by this number, so it
-    /// must not include the lists' keys.
+    /// The records and forks in the filter, without the lists' keys.
     pub filtered: u64,
     /// One bit for each section that has keys, and one for a filter with the lists' keys.
     pub sections: u16,

@@ -26,8 +26,7 @@
 //! state; 3 an entry with a membership; 4 an installed snapshot of another node; 5 and 6 a
 //! rewritten entry of kind 1 or 3. The payloads of 3, 4 and 6 are drawn in `membership`.
 //!
-//! Kind 2 with an index is a commit. Earlier releases ignore the index, and read a hard state
-//! without a vote. That changes nothing, since no entry is newer than its node's term.
+//! Kind 2 with an index is a commit.
 //!
 //! The chain value of a batch is its two checksums side by side. The header's checksum covers every
 //! field and the body's checksum, so the value identifies every bit of the batch. No length is used

@@ -13,7 +13,7 @@ use crate::archiver::status::Permit;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Peer {
     pub place: PeerArchive,
-    /// `None` from 0.4.0, which evicts to any archive.
+    /// `None` while the node has not decided, or does not respond.
     pub trusted: Option<ArchiveId>,
 }
 

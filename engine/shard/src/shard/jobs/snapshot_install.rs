@@ -286,7 +286,7 @@ impl SnapshotInstall {
         if let Some(incoming) = &mut self.running
             && (incoming.slot, incoming.from) == (slot, offer.from)
         {
-            // An earlier release repeats its offer while it loads the group from its tables.
+            // A sender repeats its offer until it has begun the snapshot.
             if offer.number == incoming.number && incoming.stage == Stage::Frames {
                 incoming.heard_at = offer.at;
             }

@@ -150,7 +150,6 @@ fn a_node_that_refuses_sessions_is_degraded_until_it_has_room() {
     let (status, text) = run(&server, &["status"]);
     assert!(status == 1 && text.contains("degraded: 1 node"), "{text}");
     assert!(text.contains("delete sessions, raise STARCITE_SESSION_STORE_MAX_SIZE"), "{text}");
-    // That is all that a node of 0.2.0 reads of it.
     let notices = overview(&server)["nodes"][0]["report"]["notices"].to_string();
     assert!(notices.contains("no memory for new sessions"), "{notices}");
     until("the log warns", || server.log().contains("new ones are refused"));
