@@ -49,6 +49,7 @@ fn perform<T: Send + 'static>(
     archiver: &Archiver,
     work: impl AsyncFnOnce(&Worker) -> T + Send + 'static,
 ) -> T {
+    services::watch_test();
     archiver.spawn(work).blocking_recv().unwrap()
 }
 

@@ -213,6 +213,7 @@ pub(crate) struct Client(pub(crate) Archiver);
 impl Client {
     /// All clients of a cluster share one seat.
     pub(crate) fn start(settings: &ArchiveSettings, cluster: u64) -> Client {
+        services::watch_test();
         let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
         Client(Archiver::start(settings, cluster, directory).expect("the settings can be used"))
     }

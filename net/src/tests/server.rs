@@ -86,6 +86,7 @@ impl Server {
     }
 
     pub(super) fn special(special: Special) -> Server {
+        services::watch_test();
         let directory = TempDir::new();
         let settings = Settings {
             data_dir: directory.path().to_owned(),
@@ -140,7 +141,7 @@ impl Server {
         });
         let shard = fresh_shard(&settings);
         let cores = Cores::start(&settings, vec![(ShardId(0), shard)], task).unwrap();
-        let ((address, ops_address), stopper) = started.recv().unwrap();
+        let ((address, ops_address), stopper) = started.recv_timeout(2 * TIMEOUT).unwrap();
         Server { address, ops_address, stopper, cores: Some(cores), _directory: directory }
     }
 

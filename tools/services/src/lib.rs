@@ -7,7 +7,8 @@
 //! fails if its server cannot be installed or started.
 //!
 //! Hosted services cannot run in a test, so [`MemoryStore`] and [`KeyIssuer`] imitate them. These
-//! two need no installation, so every test may use them, like [`free_port`] and [`TempDir`].
+//! two need no installation, so every test may use them, like [`free_port`], [`TempDir`] and
+//! [`watch_test`].
 #![forbid(unsafe_code)]
 
 mod faketime;
@@ -27,6 +28,7 @@ mod prometheus;
 mod proxy;
 mod seaweed;
 mod temp_dir;
+mod watchdog;
 
 pub use faketime::FakeClock;
 pub use faulty_gateway::{Fault, FaultyGateway};
@@ -46,3 +48,4 @@ pub use prometheus::Prometheus;
 pub use proxy::{Proxy, ProxyKind, RunningProxy};
 pub use seaweed::{Bucket, Seaweed};
 pub use temp_dir::TempDir;
+pub use watchdog::watch_test;

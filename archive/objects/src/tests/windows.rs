@@ -240,7 +240,9 @@ impl Chat {
         let mut found = Vec::new();
         while first + (found.len() as u64) <= last {
             let next = first + found.len() as u64;
-            found.extend(self.read_some(next, last).await.unwrap());
+            let some = self.read_some(next, last).await.unwrap();
+            assert!(!some.is_empty(), "event {next} is missing");
+            found.extend(some);
         }
         assert!(found == lines(&incarnation(), first, last, &self.text), "{first} to {last}");
     }

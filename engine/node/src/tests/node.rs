@@ -128,6 +128,7 @@ pub(super) fn run<F>(settings: &Settings, work: impl Fn(Gateway) -> F + Send + S
 where
     F: Future<Output = ()> + 'static,
 {
+    services::watch_test();
     let work = Arc::new(work);
     let listeners: ListenerTask = Arc::new(move |gateway: Gateway| {
         let work = Arc::clone(&work);

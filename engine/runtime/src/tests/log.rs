@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
 
-use super::TempDir;
+use super::{TempDir, run};
 use crate::io_path::{self, IoPath};
 use crate::log_io::{LogError, LogIo, SyncStrategy};
 use crate::log_writer::LogWriter;
@@ -34,6 +34,7 @@ fn zeros(path: &Path, blocks: usize) {
 
 /// The plain path, and the path that the machine allows.
 fn paths() -> [&'static IoPath; 2] {
+    services::watch_test();
     [&IoPath::Plain(None), io_path::current()]
 }
 
@@ -188,7 +189,7 @@ fn the_writer_wakes_for_each_batch() {
         let path = dir.path().join("log");
         zeros(&path, 64);
         let file = path.clone();
-        rt::run(None, move || async move { write_all(io, &file).await }).unwrap();
+        run(move || async move { write_all(io, &file).await }).unwrap();
         let bytes = fs::read(&path).unwrap();
         for (place, block) in bytes.chunks(BLOCK).enumerate() {
             assert!(block.iter().all(|byte| usize::from(*byte) == place + 1), "block {place}");
@@ -202,7 +203,7 @@ fn a_looker_takes_the_result_from_a_waiter_and_the_next_batch_still_comes() {
         let dir = TempDir::new();
         let path = dir.path().join("log");
         zeros(&path, 2);
-        let outcome = rt::run(None, move || async move {
+        let outcome = run(move || async move {
             let file = Arc::new(direct::open_for_write(&path).unwrap());
             let writer =
                 Rc::new(LogWriter::of(LogIo::on(io, SyncStrategy::Link).unwrap()).unwrap());
@@ -234,7 +235,7 @@ fn a_looker_takes_the_result_from_a_waiter_and_the_next_batch_still_comes() {
 #[test]
 fn a_failed_batch_reaches_the_waiter() {
     for io in paths() {
-        let outcome = rt::run(None, move || async move {
+        let outcome = run(move || async move {
             let read_only = Arc::new(File::open("/dev/null").unwrap());
             let writer = LogWriter::of(LogIo::on(io, SyncStrategy::Link).unwrap()).unwrap();
             let first = writer.write(&read_only, 0, filled(1, 1)).await.map(|_| ());

@@ -10,9 +10,11 @@ use std::task::{Poll, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::run;
 use crate::rt::{self, ExecutorHandle, ExecutorSettings};
 
 fn settings() -> ExecutorSettings {
+    services::watch_test();
     ExecutorSettings { name: "test".to_owned(), cpu: None }
 }
 
@@ -48,7 +50,7 @@ fn a_plain_thread_runs_tasks_and_refuses_a_missing_cpu() {
 
 #[test]
 fn timers_and_bells_are_heard_beside_tasks_that_never_rest() {
-    rt::run(None, || async {
+    run(|| async {
         for _ in 0..3 {
             rt::spawn_local(async {
                 loop {
@@ -69,7 +71,7 @@ fn timers_and_bells_are_heard_beside_tasks_that_never_rest() {
 #[test]
 fn another_thread_wakes_a_task_of_a_busy_and_of_an_idle_core() {
     for busy in [true, false] {
-        rt::run(None, move || async move {
+        run(move || async move {
             if busy {
                 rt::spawn_local(async {
                     loop {
@@ -103,7 +105,7 @@ fn another_thread_wakes_a_task_of_a_busy_and_of_an_idle_core() {
 
 #[test]
 fn tasks_run_in_the_order_of_their_wake_ups() {
-    let order = rt::run(None, || async {
+    let order = run(|| async {
         let order = Rc::new(RefCell::new(Vec::new()));
         for number in 0..3 {
             let order = Rc::clone(&order);
@@ -124,7 +126,7 @@ fn tasks_run_in_the_order_of_their_wake_ups() {
 
 #[test]
 fn many_low_priority_tasks_delay_no_other_and_get_their_turns() {
-    let polls = rt::run(None, || async {
+    let polls = run(|| async {
         let (others, low_priority) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
         for _ in 0..100 {
             let polls = Rc::clone(&low_priority);
@@ -170,7 +172,7 @@ impl Drop for Dropped {
 /// Wakes a task that has finished, after another task has taken its place.
 #[test]
 fn a_stale_waker_wakes_no_task() {
-    let polls = rt::run(None, || async {
+    let polls = run(|| async {
         let stale = Rc::new(RefCell::new(None));
         let kept = Rc::clone(&stale);
         rt::spawn_local(poll_fn(move |cx| {
@@ -197,7 +199,7 @@ fn a_stale_waker_wakes_no_task() {
 fn what_still_waits_is_dropped_at_the_end() {
     let dropped = Arc::new(AtomicU32::new(0));
     let count = Arc::clone(&dropped);
-    rt::run(None, move || async move {
+    run(move || async move {
         for _ in 0..3 {
             let waits = Dropped(Arc::clone(&count), true);
             rt::spawn_local(async move {
@@ -214,7 +216,7 @@ fn what_still_waits_is_dropped_at_the_end() {
 #[test]
 fn intake_waits_for_the_work_that_earlier_intake_has_brought() {
     const UPLOADS: usize = 200;
-    let order = rt::run(None, || async {
+    let order = run(|| async {
         let order = Rc::new(RefCell::new(Vec::new()));
         for upload in 0..UPLOADS {
             let order = Rc::clone(&order);
@@ -240,7 +242,7 @@ fn intake_waits_for_the_work_that_earlier_intake_has_brought() {
 
 #[test]
 fn intake_runs_beside_tasks_that_never_rest() {
-    rt::run(None, || async {
+    run(|| async {
         rt::spawn_local(async {
             loop {
                 rt::yield_now().await;
@@ -258,7 +260,7 @@ fn intake_runs_beside_tasks_that_never_rest() {
 
 #[test]
 fn a_task_that_takes_its_own_wake_is_polled_only_for_later_ones() {
-    let polls = rt::run(None, || async {
+    let polls = run(|| async {
         let polls = Rc::new(Cell::new(0));
         let counted = Rc::clone(&polls);
         rt::spawn_local(poll_fn(move |cx| {

@@ -16,6 +16,7 @@ use futures_lite::future::{or, poll_once};
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use socket2::SockRef;
 
+use super::run;
 use crate::rt::{self, ExecutorHandle, ExecutorSettings, TcpListener, TcpStream};
 
 /// More than the kernel buffers for both ends of a connection.
@@ -31,9 +32,10 @@ where
     F: Future<Output = T> + 'static,
     T: PartialEq + Send + 'static,
 {
+    services::watch_test();
     let settings = ExecutorSettings { name: "epoll".to_owned(), cpu: None };
     let result = ExecutorHandle::start_plain(&settings, main.clone()).unwrap().join().unwrap();
-    assert!(rt::run(None, main).unwrap() == result);
+    assert!(run(main).unwrap() == result);
     result
 }
 
@@ -217,7 +219,7 @@ fn client_counts(address: Receiver<SocketAddr>, threads: usize, each: u8) -> Joi
 fn many_new_connections_are_accepted_beside_a_busy_task() {
     let (tell, address) = channel();
     let client_counts = client_counts(address, 8, 50);
-    let served = rt::run(None, move || async move {
+    let served = run(move || async move {
         let listener = listen();
         tell.send(listener.local_addr().unwrap()).unwrap();
         let served = Rc::new(Cell::new(0));
@@ -261,7 +263,7 @@ fn each_of_many_connections_hears_what_was_meant_for_it() {
             }
         }
     });
-    let served = rt::run(None, move || async move {
+    let served = run(move || async move {
         let listener = listen();
         tell.send(listener.local_addr().unwrap()).unwrap();
         let open = Rc::new(RefCell::new(0));
@@ -283,7 +285,7 @@ fn each_of_many_connections_hears_what_was_meant_for_it() {
 
 #[test]
 fn connects_to_a_listener_and_fails_without_one() {
-    let served = rt::run(None, || async {
+    let served = run(|| async {
         let listener = listen();
         let address = listener.local_addr().unwrap();
         rt::spawn_local(async move { echo(listener.accept().await.unwrap()).await });
@@ -309,7 +311,7 @@ fn connects_to_a_listener_and_fails_without_one() {
 fn a_slow_connection_can_be_given_up() {
     // A listener with a full queue sends no answer: the kernel drops new connections.
     let full = socket_with_full_queue();
-    let served = rt::run(None, move || async move {
+    let served = run(move || async move {
         let address = full.0.local_addr().unwrap();
         let connecting = TcpStream::connect(address);
         assert!(rt::timeout(Duration::from_millis(100), connecting).await.is_none());
@@ -349,12 +351,12 @@ fn cores_take_an_address_over_from_a_blocking_listener() {
     // The side that closes first keeps the address for a while.
     drop(blocking.accept().unwrap());
     drop((blocking, peer));
-    rt::run(None, move || async move { drop(TcpListener::bind(address).unwrap()) }).unwrap();
+    run(move || async move { drop(TcpListener::bind(address).unwrap()) }).unwrap();
 }
 
 #[test]
 fn a_closing_listener_accepts_begun_connections_only() {
-    let served = rt::run(None, || async {
+    let served = run(|| async {
         let listener = listen();
         let address = listener.local_addr().unwrap();
         let mut early = Peer::connect(address).unwrap();

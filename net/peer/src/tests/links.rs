@@ -71,6 +71,7 @@ impl Node {
     }
 
     fn new(files: Option<[TlsFiles; 2]>, task: impl FnOnce(Gateway) + Send + 'static) -> Node {
+        services::watch_test();
         let directory = TempDir::new();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let ports = [services::free_port(), listener.local_addr().unwrap().port()];
@@ -284,7 +285,9 @@ impl Wire {
 
     /// Reads heartbeats until the connection is closed.
     pub(super) fn await_end(&mut self) {
+        let began = Instant::now();
         while let Some((label, _)) = self.receive() {
+            assert!(began.elapsed() < TIMEOUT, "the connection stays open");
             assert_eq!(label.kind, Kind::Beat);
         }
     }
@@ -295,7 +298,9 @@ impl Wire {
         session: &mut PeerSession,
         own: MemberId,
     ) -> Vec<PeerMessage> {
+        let began = Instant::now();
         loop {
+            assert!(began.elapsed() < TIMEOUT, "only heartbeats arrive");
             let (label, body) = self.receive().expect("the connection stands");
             let content = session.receiving.open(label, &body).expect("its seal fits");
             if label.kind == Kind::Turn {

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -10,7 +11,11 @@ use crate::harness::http::Request;
 use crate::harness::server::Server;
 
 /// An open stream, without the chunk headers.
-pub(crate) struct Stream(BufReader<TcpStream>);
+pub(crate) struct Stream {
+    reader: BufReader<TcpStream>,
+    /// The time in reads since the last data. Keep-alive comments defeat the socket's timeout.
+    waited: Duration,
+}
 
 impl Stream {
     pub(crate) fn open(server: &Server, target: &str, headers: &[(&str, &str)]) -> Stream {
@@ -20,7 +25,7 @@ impl Stream {
         let request =
             headers.iter().fold(request, |request, (name, value)| request.header(name, value));
         stream.write_all(&request.bytes()).expect("the request is taken");
-        let mut stream = Stream(BufReader::new(stream));
+        let mut stream = Stream { reader: BufReader::new(stream), waited: Duration::ZERO };
         assert_eq!(stream.line().as_deref(), Some("HTTP/1.1 200 OK"));
         let head: Vec<String> =
             std::iter::from_fn(|| stream.line().filter(|line| !line.is_empty())).collect();
@@ -34,8 +39,11 @@ impl Stream {
 
     /// The next line; `None` at the end of the stream.
     pub(crate) fn line(&mut self) -> Option<String> {
-        let mut line = String::new();
-        let read = self.0.read_line(&mut line).expect("the stream goes on");
+        let (began, mut line) = (Instant::now(), String::new());
+        let read = self.reader.read_line(&mut line).expect("the stream goes on");
+        let has_data = line.starts_with("data:");
+        self.waited = if has_data { Duration::ZERO } else { self.waited + began.elapsed() };
+        assert!(self.waited < 3 * TIMEOUT, "the stream has no data and does not end");
         (0 < read).then(|| line.trim_end_matches(['\r', '\n']).to_owned())
     }
 

@@ -27,6 +27,8 @@ pub(crate) enum Frame {
 #[derive(Debug)]
 pub(crate) struct Tail {
     socket: WebSocket<Socket>,
+    /// The time in reads that have only returned pings. Those defeat the socket's timeout.
+    waited: Duration,
 }
 
 impl Tail {
@@ -50,7 +52,7 @@ impl Tail {
         let uri = format!("ws://{address}{target}");
         let config = WebSocketConfig::default().max_message_size(None).max_frame_size(None);
         match tungstenite::client::client_with_config(uri, Socket(stream), Some(config)) {
-            Ok((socket, _)) => Ok(Tail { socket }),
+            Ok((socket, _)) => Ok(Tail { socket, waited: Duration::ZERO }),
             Err(HandshakeError::Failure(Error::Io(error))) => Err(error),
             Err(error) => Err(io::Error::other(error.to_string())),
         }
@@ -58,7 +60,7 @@ impl Tail {
 
     /// The next frame.
     pub(crate) fn next(&mut self) -> Frame {
-        match self.socket.read() {
+        match self.message() {
             Ok(Message::Text(text)) => Frame::Text(text.as_str().to_owned()),
             Ok(Message::Ping(_)) => Frame::Ping,
             Ok(Message::Close(None)) => Frame::Closed(1005, String::new()),
@@ -113,12 +115,10 @@ impl Tail {
 
     /// The close frame; other frames before it are skipped.
     pub(crate) fn closed(&mut self) -> (u16, String) {
-        let start = Instant::now();
         loop {
             match self.next() {
                 Frame::Closed(code, reason) => return (code, reason),
-                Frame::Text(_) => {}
-                Frame::Ping if start.elapsed() < 3 * TIMEOUT => {}
+                Frame::Text(_) | Frame::Ping => {}
                 other => panic!("a close frame was due, not {other:?}"),
             }
         }
@@ -134,7 +134,12 @@ impl Tail {
 
     /// The next message, including pongs.
     pub(crate) fn message(&mut self) -> Result<Message, Error> {
-        self.socket.read()
+        let began = Instant::now();
+        let message = self.socket.read();
+        let is_ping = message.as_ref().is_ok_and(Message::is_ping);
+        self.waited = if is_ping { self.waited + began.elapsed() } else { Duration::ZERO };
+        assert!(self.waited < 3 * TIMEOUT, "the socket has only pings and does not end");
+        message
     }
 }
 

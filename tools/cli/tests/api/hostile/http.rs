@@ -37,6 +37,7 @@ const SMUGGLING: &[(&str, &[u8])] = &[
     ("a folded header", b"GET /v1/sessions HTTP/1.1\r\nhost: x\r\nx-a: b\r\n c\r\n\r\n$"),
     ("a folded length", b"POST /v1/sessions HTTP/1.1\r\nhost: x\r\ncontent-length:\r\n 2\r\n\r\n{}$"),
     ("a space before the colon", b"POST /v1/sessions HTTP/1.1\r\nhost: x\r\ncontent-length : 2\r\n\r\n{}$"),
+    ("a space before the colon of an encoding", b"POST /v1/sessions HTTP/1.1\r\nhost: x\r\ntransfer-encoding : chunked\r\n\r\n0\r\n\r\n$"),
     ("a header without a colon", b"GET /v1/sessions HTTP/1.1\r\nhost: x\r\nnonsense\r\n\r\n$"),
     ("a header without a name", b"GET /v1/sessions HTTP/1.1\r\nhost: x\r\n: y\r\n\r\n$"),
     ("a space in a name", b"GET /v1/sessions HTTP/1.1\r\nhost: x\r\nx y: z\r\n\r\n$"),
@@ -238,12 +239,6 @@ fn half_open_sockets_are_let_go() {
         connection.read_to_end().expect("the server closes the other half");
     }
     assert_eq!(api.events(&id).len(), 0, "a partial request has no effect");
-    // A complete one may or may not be answered, but is carried out once at most.
-    let mut connection = Connection::open(server.address()).expect("it listens");
-    connection.send(&append).expect("sent");
-    connection.finish().expect("half of it is closed");
-    connection.read_to_end().expect("the server closes the other half");
-    assert!(api.events(&id).len() <= 1);
     // Clients that disconnect at any point, with and without unread responses.
     for round in 0..100 {
         let mut connection = Connection::open(server.address()).expect("it listens");

@@ -299,7 +299,9 @@ async fn pipe_is_stopped_over_http2(api: &Api, id: &str, trusted: &Path) {
     let (response, mut upload) =
         requests.send_request(request("POST", &begin_run(api, id)), false).unwrap();
     upload.send_data(Bytes::from_static(b"{\"text\":\"first\"}\n"), false).unwrap();
+    let began = Instant::now();
     while api.row(id)["last_seq"] != 2 {
+        assert!(began.elapsed() < TIMEOUT, "the first line is not stored");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     stop_run(api, id);

@@ -16,11 +16,12 @@ thread_local! {
 struct Slot;
 
 /// Waits for a slot, which the test keeps until its thread ends. Call it before taking any lock
-/// that other tests take: they may hold all slots.
+/// that other tests take: they may hold all slots. The test's deadline begins with its slot.
 pub(super) fn await_slot() {
     // A test's thread has the test's name. The threads that it starts share its slot.
     if thread::current().name().is_some_and(|name| name.contains("::")) {
         SLOT.with(|_| {});
+        services::watch_test();
     }
 }
 
