@@ -10,12 +10,14 @@ use crate::harness::cluster::Cluster;
 use crate::harness::deletion::AT_ONCE;
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
+use crate::harness::operator::metric;
 use crate::harness::pages::{events_of, page};
 use crate::harness::phoenix::Phoenix;
 use crate::harness::random::announced;
 use crate::harness::server::Server;
 use crate::harness::session::Api;
 use crate::harness::sse::Stream;
+use crate::harness::wait::until;
 
 /// The type and the actor of each writer. Two share a type.
 const WRITERS: [(&str, &str); 6] = [
@@ -81,8 +83,7 @@ fn resume_at_every_seq_in_memory_and_in_a_redacted_fork_on_disk() {
     write(&api, &id, 30, dice);
     check(&server, &id, dice);
 
-    let origin = json!({"fork": {"session": id, "seq": dice.between(30, 50)}});
-    let fork = api.post("/v1/sessions", &origin).expect(201)["id"].as_str().unwrap().to_owned();
+    let fork = fork(&api, &id, dice.between(30, 50));
     write(&api, &fork, 10, dice);
     let from = dice.between(55, 65);
     api.redact(&fork, from, from + 3);
@@ -101,9 +102,12 @@ fn resume_at_every_seq_after_eviction() {
     let api = server.api();
     let id = api.session("chat");
     write(&api, &id, 30, dice);
-    fill(&api, &api.session("other"), 1, 1_000);
+    // A session's newest events stay on the disk. The fork has only evicted ones.
+    let last_seq = api.events(&id).len() as u64;
+    fill(&api, &id, 1, 800);
     server.await_durable_eviction(&id);
-    check(&server, &id, dice);
+    check(&server, &fork(&api, &id, last_seq), dice);
+    until("the archive was read", || 0.0 < metric(&api, "starcite_archive_reads_total"));
 }
 
 #[test]
@@ -157,6 +161,11 @@ fn write(api: &Api, id: &str, turns: usize, dice: &mut Dice) -> Value {
         api.append(id, &json!({"run": run, "events": batch})).expect(201);
     }
     run
+}
+
+fn fork(api: &Api, id: &str, seq: u64) -> String {
+    let origin = json!({"fork": {"session": id, "seq": seq}});
+    api.post("/v1/sessions", &origin).expect(201)["id"].as_str().unwrap().to_owned()
 }
 
 fn token((kind, actor): (&str, &str), n: usize) -> Value {
