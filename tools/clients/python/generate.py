@@ -63,7 +63,10 @@ PARAMETERS = {
         "/v1/sessions",
         {"limit", "cursor", "metadata", "metadata.user", "damaged", "owner_tenant"},
     ),
-    "PageParameters": ("/v1/sessions/{id}/events", {"id", "types", "join_ignore", "created_at"}),
+    "PageParameters": (
+        "/v1/sessions/{id}/events",
+        {"id", "types", "exclude_types", "join_across", "join_ignore", "created_at"},
+    ),
 }
 NAMES = {"string": "str", "integer": "int", "boolean": "bool", "null": "None"}
 

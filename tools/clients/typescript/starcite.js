@@ -706,7 +706,7 @@ class Connection {
   }
 
   /**
-   * @typedef {Record<string, string | number | boolean | string[] | undefined>} Query
+   * @typedef {Record<string, string | number | boolean | readonly string[] | undefined>} Query
    * @typedef {object} Asked
    * @property {Query} [query]
    * @property {object | string} [body]
@@ -2220,6 +2220,9 @@ const [PAGE_EVENTS_DEFAULT, PAGE_EVENTS_MAX] = [100, 1000]
 /** How long after an event of a run a tail expects more. The time is short if the tail's types hide the run's end. */
 const [ANSWER_PAUSE_MS, FILTERED_ANSWER_PAUSE_MS] = [120_000, 5000]
 
+/** The events between which a run's parts lie. */
+const RUN_BOUNDS = ["run.started", "run.ended"]
+
 /** The reasons for which a tail ends for good. */
 const ENDS = /** @type {Record<string, string>} */ ({
   session_deleted: "The session was deleted",
@@ -2349,11 +2352,11 @@ export class Session extends Writer {
   }
 
   /**
-   * The `count` events before a seq, or before the end. One request scans 8 MiB at most.
+   * The `count` events before a seq, or before the end. One request's scan is bounded.
    * @param {number} count @param {number | undefined} before @param {options.ShowOptions} shown
    */
   async #readBackwards(count, before, shown) {
-    const { join, signal } = shown
+    const { join, joinAcross, signal } = shown
     // One more event proves that the oldest joined event is whole.
     const needed = join ? count + 1 : count
     const most = Math.min(needed, PAGE_EVENTS_MAX)
@@ -2362,22 +2365,24 @@ export class Session extends Writer {
       ...(before === undefined ? { last: most } : { before, limit: most }),
     })
     const [newestFirst, createdAt] = [page.events.reverse(), page.created_at]
-    let [edge, edgeChecked] = [page.previous_cursor, 0]
+    let [edge, startChecked] = [page.previous_cursor, 0]
     while (edge !== null && newestFirst.length < needed) {
       const oldest = newestFirst[newestFirst.length - 1]
       // The edge may cut a joined event. The next page then overlaps this one by an event, so that
       // the server decides whether both sides belong together.
-      const overlap = join && oldest && firstSeq(oldest) === edge && edge !== edgeChecked ? 1 : 0
+      const start = oldest ? firstSeq(oldest) : 0
+      const overlap = join && start !== startChecked && (joinAcross || start === edge) ? 1 : 0
       if (newestFirst.length === count && !overlap) break
       const limit = Math.min(needed - newestFirst.length + overlap, PAGE_EVENTS_MAX)
-      const older = await this.#page({ ...shown, createdAt, before: edge + overlap, limit })
+      const end = overlap ? start + 1 : edge
+      const older = await this.#page({ ...shown, createdAt, before: end, limit })
       const beginning = overlap ? older.events.pop() : undefined
-      if (join && beginning && firstSeq(beginning) < edge) {
-        const { events } = await this.#page({ cursor: edge - 1, limit: 1, createdAt, signal })
+      if (join && beginning && firstSeq(beginning) < start) {
+        const { events } = await this.#page({ cursor: start - 1, limit: 1, createdAt, signal })
         prepend(oldest, beginning, events[0], join)
       }
       newestFirst.push(...older.events.reverse())
-      edgeChecked = edge
+      startChecked = start
       edge = older.previous_cursor
     }
     const events = newestFirst.slice(0, count).reverse()
@@ -2434,9 +2439,9 @@ export class Session extends Writer {
    * @returns {AsyncGenerator<Event<any>, void, void>}
    */
   async *#follow(options, startsInAnswer) {
-    const { signal, last, types, join } = options
+    const { signal, last, types, excludeTypes, join } = options
     const [path, query] = [`${this._path}/tail`, readQuery(options)]
-    const pauseMs = showsRunEnd(types) ? ANSWER_PAUSE_MS : FILTERED_ANSWER_PAUSE_MS
+    const pauseMs = shows(options, "run.ended") ? ANSWER_PAUSE_MS : FILTERED_ANSWER_PAUSE_MS
     let answerUntil = startsInAnswer ? performance.now() + pauseMs : 0
     const isInAnswer = () => performance.now() < answerUntil
     /** @param {Event<any>} event */
@@ -2446,8 +2451,8 @@ export class Session extends Writer {
       }
       return event
     }
-    // A tail gives up its search for the last events after ten pages.
-    const readsFirst = Boolean(last && (types || join))
+    // A tail may give up its search for the last events.
+    const readsFirst = Boolean(last && (types || excludeTypes?.length || join))
     if (readsFirst) {
       const { events, next_cursor, last_seq, created_at } = await this.events(options)
       for (const event of events) {
@@ -2550,8 +2555,9 @@ export class Session extends Writer {
    */
   async *answer({ since, ...options } = {}) {
     const { run, last_seq, created_at } = await this.#getLife(options)
-    const shown = { ...options, createdAt: created_at }
-    const isPart = (/** @type {Event<any>} */ event) => isInRun(event) && !isRunEvent(event)
+    const shown = { ...withRunBounds(options), createdAt: created_at }
+    const isPart = (/** @type {Event<any>} */ event) =>
+      isInRun(event) && !isRunEvent(event) && shows(options, event.type)
     // Every run before this seq has ended. One that a fork cut through has no event that says so.
     const end = run?.seq ?? last_seq
     const cursor =
@@ -2563,8 +2569,7 @@ export class Session extends Writer {
       }
     }
     if (!run) return
-    const types = shown.types && [...shown.types, "run.ended"]
-    for await (const event of this.#follow({ ...shown, types, cursor: run.seq }, true)) {
+    for await (const event of this.#follow({ ...shown, cursor: run.seq }, true)) {
       if (event.type === "run.ended" && isRunEvent(event) && event.payload.run === run.run) return
       if (isPart(event)) yield /** @type {Payload} */ (event.payload)
     }
@@ -2642,24 +2647,41 @@ function requireLife(named, request) {
  * The query parameters of a page or a tail.
  * @param {options.PageOptions} options @returns {Query & { created_at?: string }}
  */
-function readQuery({ createdAt, joinIgnore, maxBytes, ...rest }) {
-  const join_ignore = joinIgnore?.length ? joinIgnore : undefined
+function readQuery({ createdAt, excludeTypes, joinAcross, joinIgnore, maxBytes, ...rest }) {
   return {
     ...rest,
     signal: undefined,
     created_at: createdAt ?? undefined,
-    join_ignore,
+    exclude_types: excludeTypes?.length ? excludeTypes : undefined,
+    join_across: joinAcross || undefined,
+    join_ignore: joinIgnore?.length ? joinIgnore : undefined,
     max_bytes: maxBytes,
   }
 }
 
-/** @param {options.FollowOptions["types"]} types */
-const showsRunEnd = types =>
-  String(types ?? "*")
-    .split(",")
-    .some(type =>
-      type.endsWith("*") ? "run.ended".startsWith(type.slice(0, -1)) : type === "run.ended",
-    )
+/** The server also splits a list's elements at commas. @param {readonly string[]} [types] */
+const patternsOf = (types = []) => String(types).split(",").filter(Boolean)
+
+/** @param {string} pattern @param {string} type */
+const matches = (pattern, type) =>
+  pattern.endsWith("*") ? type.startsWith(pattern.slice(0, -1)) : type === pattern
+
+/** Whether a reader gets the events of a type. @param {options.ShowOptions} options @param {string} type */
+const shows = ({ types, excludeTypes }, type) =>
+  patternsOf(types ?? ["*"]).some(pattern => matches(pattern, type)) &&
+  !patternsOf(excludeTypes).some(pattern => matches(pattern, type))
+
+/**
+ * Also shows where runs start and end. Otherwise a reader would miss the end, or join two answers.
+ * @param {options.ShowOptions} options @returns {options.ShowOptions}
+ */
+const withRunBounds = options => ({
+  ...options,
+  types: options.types && [...options.types, "run.*"],
+  excludeTypes: patternsOf(options.excludeTypes).filter(
+    pattern => !RUN_BOUNDS.some(type => matches(pattern, type)),
+  ),
+})
 
 /** @param {Event<any>} event */
 const firstSeq = event => event.first_seq ?? event.seq

@@ -30,6 +30,7 @@ from ._background import AsyncRepeated, AsyncSignal, Block, async_close, async_f
 from ._chunks import failure_of
 from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
 from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
+from ._filters import shows, with_run_bounds
 from ._joins import first_seq, prepend
 from ._keys import KEY_CONFLICTS, SEARCH_EVENTS, first_receipts, run_of, searched_type
 from ._local import Local, async_current_owner, current_owner
@@ -248,6 +249,8 @@ class AsyncStarcite:
 
     async def issue_token(self, **wanted: Unpack[t.TokenRequest]) -> t.IssuedToken:
         """Issues a token for a user or an agent, which lasts `ttl_seconds`, by default 600.
+
+        `scopes` are the permitted operations, such as `session:read`. `session:post` allows appends outside runs.
 
         A user's token reaches the user's sessions and those of `owner_principal_ids`, or exactly `session_ids`.
         `None` or an empty list for `session_ids` is an error."""
@@ -1038,6 +1041,8 @@ class AsyncSession:
         self,
         *,
         types: core.Types = None,
+        exclude_types: core.Types = None,
+        join_across: bool = False,
         join_ignore: core.Types = None,
         created_at: str | None = None,
         **wanted: Unpack[t.PageParameters],
@@ -1045,11 +1050,14 @@ class AsyncSession:
         """Returns a page of up to `limit` events: after `cursor`, the `last` ones, or those `before` a seq. The last
         two take as many requests as the page needs. `created_at` is that of the session that the seq came from.
 
-        `types` selects events, such as `tool.*`. `join` is the path of a string in the payload, such as `text`. It
-        merges consecutive events that differ only there, or in the members of `join_ignore`.
+        `types` selects events, such as `tool.*`, and `exclude_types` then hides some. `join` is the path of a string in
+        the payload, such as `text`. It merges consecutive events that differ only there, or in the members of
+        `join_ignore`. With `join_across`, it also merges across hidden events. `first_seq` to `seq` then spans those
+        too: never redact that range.
 
         `max_bytes` bounds the size of the page, which then takes one request."""
-        return await self._events(parameters(types, join_ignore, created_at=created_at, **wanted))
+        view = core.view_parameters(types, exclude_types, join_across, join_ignore)
+        return await self._events(view | parameters(created_at=created_at, **wanted))
 
     async def _events(self, query: dict[str, str]) -> t.EventPage:
         count = query.get("last", query.get("limit", str(PAGE_EVENTS_DEFAULT)))
@@ -1067,7 +1075,7 @@ class AsyncSession:
         return page
 
     async def _read_backwards(self, count: int, before: str | None, shown: dict[str, str]) -> t.EventPage:
-        """The `count` events before a seq, or before the end. One request scans 8 MiB at most."""
+        """The `count` events before a seq, or before the end. One request's scan is bounded."""
         join = shown.get("join", "")
         # One more event proves that the oldest joined event is whole.
         needed = count + 1 if join else count
@@ -1075,21 +1083,23 @@ class AsyncSession:
         place = parameters(last=most) if before is None else parameters(before=before, limit=most)
         page = await self._page({**shown, **place})
         newest_first, created_at = page["events"][::-1], page["created_at"]
-        edge, edge_checked = page["previous_cursor"], 0
+        edge, start_checked = page["previous_cursor"], 0
         while edge is not None and len(newest_first) < needed:
             # The edge may cut a joined event. The next page then overlaps this one by an event, so that the server
             # decides whether both sides belong together.
-            overlap = 1 if join and newest_first and first_seq(newest_first[-1]) == edge != edge_checked else 0
+            start = first_seq(newest_first[-1]) if newest_first else 0
+            overlap = 1 if join and start != start_checked and ("join_across" in shown or start == edge) else 0
             if len(newest_first) == count and not overlap:
                 break
             most = min(needed - len(newest_first) + overlap, PAGE_EVENTS_MAX)
-            older = await self._page({**shown, **parameters(before=edge + overlap, limit=most, created_at=created_at)})
+            end = start + 1 if overlap else edge
+            older = await self._page({**shown, **parameters(before=end, limit=most, created_at=created_at)})
             beginning = older["events"].pop() if overlap else None
-            if beginning is not None and first_seq(beginning) < edge:
-                shared = await self._page(parameters(cursor=edge - 1, limit=1, created_at=created_at))
+            if beginning is not None and first_seq(beginning) < start:
+                shared = await self._page(parameters(cursor=start - 1, limit=1, created_at=created_at))
                 prepend(newest_first[-1], beginning, shared["events"][0], join)
             newest_first += reversed(older["events"])
-            edge_checked = edge
+            start_checked = start
             edge = older["previous_cursor"]
         page["events"] = newest_first[:count][::-1]
         page["previous_cursor"] = first_seq(page["events"][0]) if count < len(newest_first) else edge
@@ -1157,18 +1167,21 @@ class AsyncSession:
         *,
         last: int | None = None,
         types: core.Types = None,
+        exclude_types: core.Types = None,
         join: str | None = None,
+        join_across: bool = False,
         join_ignore: core.Types = None,
         created_at: str | None = None,
     ) -> AsyncGenerator[t.Event, None]:
         """Yields the events after `cursor`, the `last` ones or all, and then live events until the session is closed.
         Raises `EventsGone` if the id has been reused. The other options are those of `events`."""
-        return self._follow(parameters(types, join_ignore, cursor=cursor, last=last, join=join, created_at=created_at))
+        view = core.view_parameters(types, exclude_types, join_across, join_ignore)
+        return self._follow(view | parameters(cursor=cursor, last=last, join=join, created_at=created_at))
 
     async def _follow(self, query: dict[str, str], starts_in_answer: bool = False) -> AsyncGenerator[t.Event, None]:
-        answer = Answer(query.get("types", "*"), starts_in_answer)
-        # A tail gives up its search for the last events after ten pages.
-        reads_first = query.get("last", "0") != "0" and ("types" in query or "join" in query)
+        answer = Answer(shows(query, "run.ended"), starts_in_answer)
+        # A tail may give up its search for the last events.
+        reads_first = query.get("last", "0") != "0" and not query.keys().isdisjoint(("types", "exclude_types", "join"))
         if reads_first:
             page = await self._events(query)
             for event in page["events"]:
@@ -1198,7 +1211,9 @@ class AsyncSession:
         since: int | None = None,
         *,
         types: core.Types = None,
+        exclude_types: core.Types = None,
         join: str | None = None,
+        join_across: bool = False,
         join_ignore: core.Types = None,
         created_at: str | None = None,
     ) -> AsyncGenerator[dict[str, Any], None]:
@@ -1206,26 +1221,25 @@ class AsyncSession:
         that have ended after that seq."""
         record = await self._get_life(created_at)
         run = record.get("run")
-        shown = parameters(types, join_ignore, join=join, created_at=record["created_at"])
+        view = core.view_parameters(types, exclude_types, join_across, join_ignore)
+        shown = with_run_bounds(view) | parameters(join=join, created_at=record["created_at"])
         # Every run before this seq has ended. One that a fork cut through has no event that says so.
         end = run["seq"] if run else record["last_seq"]
         cursor = await self._first_run_after(since, record["created_at"]) if since is not None and since < end else None
         while cursor is not None and cursor < end:
             page = await self._page({**shown, **parameters(cursor=cursor, limit=PAGE_EVENTS_MAX)})
             for event in page["events"]:
-                if event["seq"] <= end and core.is_part_of_answer(event):
+                if event["seq"] <= end and core.is_part_of_answer(event) and shows(view, event["type"]):
                     yield event["payload"]
             cursor = page["next_cursor"]
         if not run:
             return
-        if "types" in shown:
-            shown["types"] += ",run.ended"
         events = self._follow({**shown, "cursor": str(end)}, starts_in_answer=True)
         try:
             async for event in events:
                 if event["type"] == "run.ended" and is_run_event(event) and event["payload"].get("run") == run["run"]:
                     return
-                if core.is_part_of_answer(event):
+                if core.is_part_of_answer(event) and shows(view, event["type"]):
                     yield event["payload"]
         except StarciteError as error:
             # An answer ends with its session.

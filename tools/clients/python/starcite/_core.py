@@ -328,10 +328,20 @@ def session_path(*parts: object) -> str:
     return "/".join(["/v1/sessions", *(quote(str(part), safe="") for part in parts)])
 
 
-def parameters(types: Types = None, join_ignore: Types = None, **values: object) -> dict[str, str]:
+def parameters(types: Types = None, **values: object) -> dict[str, str]:
     """Parameters of a request, without those that are `None`."""
-    values.update(types=_listed(types), join_ignore=_listed(join_ignore) or None)
+    values.update(types=_listed(types))
     return {name: str(value) for name, value in values.items() if value is not None}
+
+
+def view_parameters(types: Types, exclude_types: Types, join_across: bool, join_ignore: Types) -> dict[str, str]:
+    """The parameters that select and join a reader's events, except for `join` itself."""
+    return parameters(
+        types,
+        exclude_types=_listed(exclude_types) or None,
+        join_across="true" if join_across else None,
+        join_ignore=_listed(join_ignore) or None,
+    )
 
 
 def _listed(names: Types) -> str | None:

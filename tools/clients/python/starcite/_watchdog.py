@@ -12,7 +12,6 @@ import time
 from asyncio import AbstractEventLoop
 from collections.abc import Generator, Mapping
 from contextlib import contextmanager, suppress
-from fnmatch import fnmatchcase
 from functools import lru_cache, partial
 from math import inf
 from ssl import SSLContext
@@ -47,8 +46,7 @@ LISTS_MAX = 256
 class Answer:
     """Whether a tail expects the tokens of an answer."""
 
-    def __init__(self, types: str = "*", is_active: bool = False) -> None:
-        shows_end = any(fnmatchcase("run.ended", pattern) for pattern in types.split(","))
+    def __init__(self, shows_end: bool = True, is_active: bool = False) -> None:
         self._seconds = ANSWER_PAUSE_SECONDS if shows_end else FILTERED_ANSWER_PAUSE_SECONDS
         self.until = monotonic() + self._seconds if is_active else -inf
 

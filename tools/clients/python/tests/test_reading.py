@@ -12,7 +12,7 @@ from conftest import Connect, Server
 from gateway import Gateway
 
 from starcite import EventsGone, Session, Starcite, StarciteError
-from starcite.types import Event
+from starcite.types import Event, EventPage
 
 
 def write(chat: Session, type: str, payloads: list[dict[str, Any]]) -> None:
@@ -85,6 +85,52 @@ def test_joins_ignore_the_named_members(starcite: Starcite) -> None:
     assert texts(chat.events(types="token", join="text", join_ignore=[])["events"]) == ["a", "b"]
     assert texts(chat.events(**shown)["events"]) == texts(islice(chat.follow(**shown), 1)) == ["ab"]
     assert [payload["text"] for payload in chat.answer(0, **shown)] == ["ab"]
+
+
+@pytest.mark.parametrize("place", [{}, {"last": 6}])
+@pytest.mark.parametrize(
+    ("shown", "expected"),
+    [
+        ({"exclude_types": []}, [*"a1b2c3"]),
+        ({"types": "t*", "exclude_types": "token"}, [*"123"]),
+        ({"exclude_types": ["task.*"], "join": "text", "join_across": False}, [*"abc"]),
+        ({"exclude_types": ["task.*"], "join": "text", "join_across": True}, ["abc"]),
+    ],
+)
+def test_readers_exclude_types_and_join_across_what_they_hide(
+    starcite: Starcite, shown: dict[str, Any], place: dict[str, Any], expected: list[str]
+) -> None:
+    chat = starcite.create()
+    for text in "a1b2c3":
+        chat.append("task.0.token" if text.isdigit() else "token", {"text": text})
+    assert texts(chat.events(**shown, **place)["events"]) == expected
+    assert texts(islice(chat.follow(**shown, **place), len(expected))) == expected
+
+
+def test_a_join_across_hidden_events_is_whole_if_a_page_ends_among_them(shared_server: Server) -> None:
+    class EndingEarly(Session):
+        def _page(self, query: dict[str, str]) -> EventPage:
+            """The first page ends like one whose scan has reached its bound at seq 4."""
+            if query.pop("last", None) is None:
+                return super()._page(query)
+            return {**super()._page({**query, "cursor": "3"}), "previous_cursor": 4}
+
+    with Starcite(shared_server.url) as starcite:
+        chat = EndingEarly(starcite, starcite.create().id)
+        for seq, type in enumerate(["token", "hidden", "token", "hidden", "hidden", "token"], 1):
+            chat.append(type, {"text": str(seq)})
+        (event,) = chat.events(last=1, types="token", join="text", join_across=True)["events"]
+    assert (event["payload"]["text"], event["first_seq"]) == ("136", 1)
+
+
+def test_an_answer_ends_with_its_run_whatever_the_reader_excludes(starcite: Starcite) -> None:
+    chat = starcite.create()
+    with chat.run() as run:
+        for type in ("token", "task.0.token", "run.note"):
+            run.append(type, {"text": type})
+        answer = chat.answer(exclude_types=["task.*", "run.*"])
+        assert next(answer) == {"text": "token"}
+    assert [*answer] == []
 
 
 def test_a_filter_that_cannot_be_used_is_an_error(starcite: Starcite) -> None:

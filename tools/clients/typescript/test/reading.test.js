@@ -93,6 +93,55 @@ test("joins ignore the named members", async () => {
   )
 })
 
+test("readers exclude types, and join across what they hide", async () => {
+  const chat = await starcite.create()
+  const events = [..."a1b2c3"].map((text, n) => ({
+    type: n % 2 ? "task.0.token" : "token",
+    payload: { text },
+  }))
+  await chat.appendBatch(events)
+  const apart = { excludeTypes: ["task.*"], join: "text" }
+  const joined = { ...apart, joinAcross: true }
+  for (const [shown, expected] of [
+    [{ excludeTypes: [] }, [..."a1b2c3"]],
+    [{ types: ["t*"], excludeTypes: ["token"] }, [..."123"]],
+    [{ ...apart, joinAcross: false }, [..."abc"]],
+    [joined, ["abc"]],
+  ]) {
+    for (const place of [{}, { last: 6 }]) {
+      assert.deepEqual(texts((await chat.events({ ...shown, ...place })).events), expected)
+      const followed = await take(chat.follow({ ...shown, ...place }), expected.length)
+      assert.deepEqual(texts(followed), expected)
+    }
+  }
+  assert.deepEqual(texts((await chat.events({ ...joined, cursor: 2 })).events), ["bc"])
+})
+
+test("a join across hidden events is whole if a page ends among them", async () => {
+  const chat = await starcite.create()
+  const types = ["token", "hidden", "token", "hidden", "hidden", "token"]
+  await chat.appendBatch(types.map((type, n) => ({ type, payload: { text: `${n + 1}` } })))
+  // The first page ends like one whose scan has reached its bound at seq 4.
+  async function endingEarly(url, init) {
+    if (!url.includes("last=")) return fetch(url, init)
+    const response = await fetch(url.replace(/last=\d+/, "cursor=3"), init)
+    return Response.json({ ...(await response.json()), previous_cursor: 4 }, response)
+  }
+  const reader = new Starcite(server.url, { fetch: endingEarly }).session(chat.id)
+  const page = await reader.events({ last: 1, types: ["token"], join: "text", joinAcross: true })
+  assert.deepEqual([texts(page.events), page.events[0].first_seq], [["136"], 1])
+})
+
+test("an answer ends with its run, whatever the reader excludes", async () => {
+  const chat = await starcite.create()
+  const run = await chat.begin()
+  for (const type of ["token", "task.0.token", "run.note"]) await run.append(type, { text: type })
+  const answer = chat.answer({ excludeTypes: ["task.*", "run.*"] })
+  assert.deepEqual((await answer.next()).value, { text: "token" })
+  await run.end()
+  assert.deepEqual(await take(answer), [])
+})
+
 test("a filter that cannot be used is an error", async () => {
   const values = [undefined, null, [], ["7"], {}, NaN, () => "7"]
   const filters = [

@@ -33,7 +33,7 @@ export declare class StarciteError extends Error {
     /** @param {string} code @param {string} message @param {string} request @param {Partial<StarciteError>} [more] */
     constructor(code: string, message: string, request: string, { cause, ...more }?: Partial<StarciteError>);
 }
-export type Query = Record<string, string | number | boolean | string[] | undefined>;
+export type Query = Record<string, string | number | boolean | readonly string[] | undefined>;
 export type Asked = {
     query?: Query;
     body?: object | string;

@@ -86,7 +86,7 @@ export class Connection {
   }
 
   /**
-   * @typedef {Record<string, string | number | boolean | string[] | undefined>} Query
+   * @typedef {Record<string, string | number | boolean | readonly string[] | undefined>} Query
    * @typedef {object} Asked
    * @property {Query} [query]
    * @property {object | string} [body]

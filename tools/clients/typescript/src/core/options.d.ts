@@ -120,11 +120,21 @@ export interface ListOptions extends Cancel {
   limit?: number | undefined
 }
 
+/** What a token allows. */
+export type Scope =
+  | "session:create"
+  | "session:read"
+  | "session:append"
+  | "session:post"
+  | "session:stop"
+  | "session:delete"
+  | "auth:issue"
+
 export interface TokenOptions extends Cancel {
   /** The user or agent, in the caller's tenant. */
   principal: Principal
-  /** The permitted operations, such as `session:read`. */
-  scopes: string[]
+  /** The permitted operations, such as `session:read`. `session:post` allows appends outside runs. */
+  scopes: (Scope | (string & {}))[]
   /** The token reaches exactly these sessions, instead of the user's own. An agent needs exactly one. `undefined`, `null` or `[]` is an error. */
   sessionIds?: string[]
   /** The token also reaches the sessions of these owners. */
@@ -169,8 +179,12 @@ export interface BatchOptions extends Cancel {
 export interface ShowOptions extends Cancel {
   /** Only events of these types, such as `["message", "tool.*"]`. */
   types?: string[] | undefined
+  /** Hides events of these types, such as `["task.*"]`, also if `types` names them. */
+  excludeTypes?: readonly string[] | undefined
   /** The path of a string in the payload, such as `text`. Consecutive events that differ only there are merged. */
   join?: string | undefined
+  /** Whether `join` also merges across hidden events. `first_seq` to `seq` then spans those too: never redact that range. */
+  joinAcross?: boolean | undefined
   /** More names or paths of members in which joined events may differ. */
   joinIgnore?: string[] | string | undefined
   /** The `created_at` of the session that a cursor came from. Another session with its id is `resume_invalidated`. */
