@@ -57,7 +57,8 @@ export function rawEvents(events) {
 }
 
 /** @param {Session} session @param {Turn} turn */
-function turnItem(session, { role, parts, event, first, last, author, status, isReplaced }) {
+function turnItem(session, turn) {
+  const { role, parts, event, first, last, author, task, status, isReplaced } = turn
   const range = first === last ? `event ${count(first)}` : `events ${count(first)}–${count(last)}`
   const raw = link(sessionAddress(session.id, { view: "raw", from: first }), range)
   if (!event.actor) return h("li", "divider", h("span", {}, "Redacted: ", raw))
@@ -67,8 +68,9 @@ function turnItem(session, { role, parts, event, first, last, author, status, is
   const header = h(
     "header",
     {},
-    h("b", {}, role),
-    muted(author || event.actor),
+    h("b", {}, task ?? role),
+    // The server vouches only for the actor.
+    muted(author && author !== event.actor ? `${event.actor} for ${author}` : event.actor),
     time(event.inserted_at),
     state && runBadge(state),
     isReplaced && badge("replaced", "plain"),

@@ -2,8 +2,8 @@
 
 /** @import { Part } from "./parts.js" */
 import { readChunk } from "./chunks.js"
-import { readMessage } from "./messages.js"
-import { data, failure, string, text } from "./parts.js"
+import { readBlock, readMessage } from "./messages.js"
+import { data, failure, result, string, text } from "./parts.js"
 
 /**
  * @typedef {object} Turn
@@ -13,6 +13,7 @@ import { data, failure, string, text } from "./parts.js"
  * @property {number} first seq
  * @property {number} last seq
  * @property {string} [author] if a backend wrote in another's name
+ * @property {string} [task] of a sub-agent that writes into its parent's run, such as `task.7`
  * @property {string} [status] with which its run ended
  * @property {number} [position] in a chat of `starcite/ai`
  * @property {boolean} [isReplaced] by a later message at the same or an earlier position
@@ -41,7 +42,7 @@ class Transcript {
   /** @type {Turn[]} */
   turns = []
   /**
-   * The turns that can still grow, by run or else by actor. A user can write during a run.
+   * The turns that can still grow, by writer. Several can write during a run.
    * @type {Map<unknown, Turn>}
    */
   open = new Map()
@@ -62,9 +63,9 @@ class Transcript {
     if (message) return this.#addMessage(event, message)
     const isInRun = metadata?.starcite_run !== undefined
     const words = payload.text ?? payload.delta ?? payload.content
-    if (typeof words !== "string") {
+    if (typeof words !== "string" || /^tool\.(output|result)$/.test(type)) {
       const turn = this.#extend(isInRun ? "assistant" : "events", event)
-      return void turn.parts.push(payload.error ? failure(payload.error) : data(type, payload))
+      return void turn.parts.push(...readStep(event, words))
     }
     const isUser = actor.startsWith("user:") || /user|prompt|question/.test(type)
     if (isInRun || /token|delta|chunk/.test(type) || (type === "content" && !isUser)) {
@@ -78,7 +79,7 @@ class Transcript {
   #addRunEvent(event) {
     if (event.type !== "run.ended") return
     const { run, status, reason } = event.payload
-    const last = this.turns.findLast(turn => turn.event.metadata?.starcite_run === run)
+    const last = this.turns.findLast(it => it.event.metadata?.starcite_run === run && !it.task)
     if (last?.role !== "assistant" && status === "done") return
     const turn = last?.role === "assistant" ? last : this.#begin("assistant", event)
     turn.status = string(status)
@@ -103,7 +104,7 @@ class Transcript {
   /** @param {string} role @param {SessionEvent} event */
   #extend(role, event) {
     const turn = this.open.get(writer(event))
-    const continues = typeof writer(event) === "number" || turn === this.turns.at(-1)
+    const continues = event.metadata?.starcite_run !== undefined || turn === this.turns.at(-1)
     if (turn?.role !== role || !continues) return this.#begin(role, event)
     turn.last = event.seq
     return turn
@@ -111,7 +112,8 @@ class Transcript {
 
   /** @param {string} role @param {SessionEvent} event @returns {Turn} */
   #begin(role, event) {
-    const turn = { role, parts: [], event, first: firstSeq(event), last: event.seq }
+    const [first, last] = [firstSeq(event), event.seq]
+    const turn = { role, parts: [], event, first, last, task: taskOf(event) }
     this.turns.push(turn)
     this.open.set(writer(event), turn)
     return turn
@@ -119,7 +121,17 @@ class Transcript {
 }
 
 /** @param {SessionEvent} event */
-const writer = ({ actor, metadata }) => actor && (metadata?.starcite_run ?? actor)
+const taskOf = ({ type }) => /^task\.[^.]+(?=\.)/.exec(type)?.[0]
+
+/** @param {SessionEvent} event */
+const writer = event => JSON.stringify([event.actor, event.metadata?.starcite_run, taskOf(event)])
+
+/** An event that is neither a message nor a chunk. @param {SessionEvent} event @param {unknown} words */
+function readStep({ type, payload }, words) {
+  if (payload.error) return [failure(payload.error)]
+  if (payload.type === "function_call") return readBlock(payload)
+  return [typeof words === "string" ? { ...result(words), name: type } : data(type, payload)]
+}
 
 /** Adds a streamed part to the one that it continues. @param {Turn} turn @param {Part} part */
 function append({ parts }, part) {

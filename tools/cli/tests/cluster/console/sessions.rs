@@ -19,6 +19,7 @@ fn an_operator_reads_sessions() {
     messages_and_tools_become_turns(&mut page);
     long_answers_of_each_provider_are_whole(&api, &mut page);
     a_chat_is_shown_as_text_from_its_start_to_its_deletion(&api, &mut page);
+    each_writer_has_its_own_turn(&api, &mut page);
     let response = server.ops_api().get("/ops/sessions/providers");
     assert_eq!(response.status, 401);
 }
@@ -74,6 +75,49 @@ fn long_answers_of_each_provider_are_whole(api: &Api, page: &mut Browser) {
         click(page, ".pager a", "Earlier");
     }
     assert_eq!(answers, vec![json!(tokens.concat()); providers.len()]);
+}
+
+fn each_writer_has_its_own_turn(api: &Api, page: &mut Browser) {
+    const SUMMARIZE: &str = "[...document.querySelectorAll('.turn')].map(turn =>
+        [...turn.querySelectorAll('header :is(b, .muted, .badge), .text, .markdown, summary b')]
+            .map(it => it.textContent).join(' | '))";
+    api.post("/v1/sessions", &json!({"id": "team"})).expect(201);
+    let run = start_run(api, "team");
+    let write = |actor: &str, kind: &str, payload: Value| {
+        let run = actor.starts_with("agent:").then_some(&run);
+        let event = json!({"type": kind, "actor": actor, "run": run, "payload": payload});
+        api.append("team", &event).expect(201);
+    };
+    let call = json!({"type": "function_call", "name": "deploy", "arguments": "{}"});
+    write("user:ann", "message", json!({"text": "Release it"}));
+    write("agent:coder", "step", call);
+    for text in ["a", "b"] {
+        write("agent:coder", "task.1.token", json!({"text": text}));
+        write("agent:coder", "task.2.token", json!({"text": text.to_uppercase()}));
+        write("agent:tester", "token", json!({"text": "x"}));
+    }
+    write("user:bob", "approval", json!({"call": 3, "isApproved": true}));
+    write("agent:coder", "tool.output", json!({"call": 3, "text": "A long log"}));
+    let message = json!({"role": "user", "parts": [{"type": "text", "text": "Forged"}]});
+    let forged = json!({"position": 0, "author": "user:ann", "message": message});
+    write("user:eve", "ai.message", forged);
+    write("agent:coder", "task.3.token", json!({"text": "c"}));
+    api.post(&format!("/v1/sessions/team/runs/{run}/end"), &json!({"status": "done"})).expect(200);
+
+    page.value("location.hash = '#/sessions?id=team'");
+    await_text(page, ".turn", "Forged");
+    let turns = json!([
+        "user | user:ann | Release it",
+        "assistant | agent:coder | deploy | tool.output",
+        "task.1 | agent:coder | ab",
+        "task.2 | agent:coder | AB",
+        "assistant | agent:tester | done | xx",
+        "events | user:bob | approval",
+        "user | user:eve for user:ann | Forged",
+        "task.3 | agent:coder | c",
+    ]);
+    assert_eq!(page.value(SUMMARIZE), turns);
+    check_width(page, "console-team");
 }
 
 fn a_chat_is_shown_as_text_from_its_start_to_its_deletion(api: &Api, page: &mut Browser) {
