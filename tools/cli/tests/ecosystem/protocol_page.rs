@@ -1,4 +1,4 @@
-//! Runs the examples of the HTTP reference pages in their order, and compares the responses shown.
+//! Runs the examples of the pages on HTTP in their order, and compares the responses shown.
 //!
 //! A request is an `sh` or `js` block, and its response is the `json` or `text` block after it. The
 //! comparison ignores whitespace and the digits of times, and `...` matches any text.
@@ -17,29 +17,38 @@ use crate::harness::ws::Tail;
 
 /// The run number on the page. The server chooses a different one each time.
 const RUN_SHOWN: &str = "5245365935507412";
+/// The `created_at` of the page's first session.
+const CREATED_AT_SHOWN: &str = "2026-12-21T08:11:25.415994Z";
 
 #[test]
 #[ignore = "needs other programs"]
 fn the_examples_of_the_http_api_run_in_order() {
-    check("protocol.md", &["URL="], None);
+    check("reference/protocol.md", &["URL="], None);
 }
 
 #[test]
 #[ignore = "needs other programs"]
 fn the_examples_of_the_http_api_run_with_an_access_token() {
-    check("protocol.md", &["URL="], Some("backend"));
+    check("reference/protocol.md", &["URL="], Some("backend"));
 }
 
 #[test]
 #[ignore = "needs other programs"]
 fn the_examples_of_runs_run_in_order() {
-    check("runs.md", &["URL=", "starcite run "], None);
+    check("reference/runs.md", &["URL=", "starcite run "], None);
+}
+
+#[test]
+#[ignore = "needs other programs"]
+fn the_recipes_for_plain_http_run_in_order() {
+    check("guides/http.md", &["URL="], None);
+    check("guides/http.md", &["URL="], Some("backend"));
 }
 
 /// Runs a page. Only the blocks that start with one of `unchecked` may lack a response. With a
 /// `backend`, the server requires access tokens, and each request has one of that name.
 fn check(page: &str, unchecked: &[&str], backend: Option<&str>) {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(page);
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page);
     let page = fs::read_to_string(page).expect("there is such a page");
     let blocks = page.split("\n```").skip(1).step_by(2);
     let mut blocks = blocks
@@ -51,11 +60,12 @@ fn check(page: &str, unchecked: &[&str], backend: Option<&str>) {
     let server = Server::start_with(if backend.is_some() { &OWN_TOKENS } else { &[] });
     let token = backend.map(|name| backend_token(&server, name));
     let mut run = RUN_SHOWN.to_owned();
+    let mut created_at = CREATED_AT_SHOWN.to_owned();
     while let Some((language, request)) = blocks.next() {
         let Some(("json" | "text", shown)) = blocks.next() else {
             panic!("no response follows {request}")
         };
-        let mut request = request.replace(RUN_SHOWN, &run);
+        let mut request = request.replace(RUN_SHOWN, &run).replace(CREATED_AT_SHOWN, &created_at);
         let mut shown = shown.to_owned();
         let is_stream = request.starts_with("curl -N ");
         if let Some((name, token)) = backend.zip(token.as_ref()) {
@@ -70,6 +80,11 @@ fn check(page: &str, unchecked: &[&str], backend: Option<&str>) {
         };
         if let Some((_, rest)) = response.split_once("{\"run\":").filter(|_| run == RUN_SHOWN) {
             run = rest.chars().take_while(char::is_ascii_digit).collect();
+        }
+        if created_at == CREATED_AT_SHOWN
+            && let Some((_, rest)) = response.split_once("\"created_at\":\"")
+        {
+            created_at = rest.chars().take_while(|letter| *letter != '"').collect();
         }
         let shown = shown.replace(RUN_SHOWN, &run);
         assert!(matches(&shown, &response), "{request}\nshown: {shown}\nsent:  {response}");
