@@ -1,12 +1,14 @@
 //! The programs of the guides, from their pages and from `docs/examples`. They run with the
 //! providers' own packages, and a small server in place of the models.
 
+mod agents;
 mod excerpts;
 mod feed;
 mod lint;
 mod pydantic_ai;
 mod recipes;
 
+use std::ffi::OsString;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
@@ -80,6 +82,14 @@ fn provider_packages() -> PathBuf {
     ])
 }
 
+/// The Python client, and the providers' packages.
+fn python_path() -> OsString {
+    let python = [("openai", "3.80.0"), ("anthropic", "2.25.0"), ("httpx", "0.29.0")];
+    let mut paths = vec![source("../clients/python")];
+    paths.extend(python.map(|(name, version)| python_package(name, version)));
+    std::env::join_paths(paths).expect("paths")
+}
+
 /// A program that is killed in the end, with those that it has started.
 struct Program(Child);
 
@@ -139,10 +149,7 @@ impl Reader {
     fn command(&self, file: &str) -> Command {
         let mut command = Command::new(if file.ends_with(".py") { "python3" } else { "node" });
         if file.ends_with(".py") {
-            let python = [("openai", "3.80.0"), ("anthropic", "2.25.0"), ("httpx", "0.29.0")];
-            let mut paths = vec![source("../clients/python")];
-            paths.extend(python.map(|(name, version)| python_package(name, version)));
-            command.env("PYTHONPATH", std::env::join_paths(paths).expect("paths"));
+            command.env("PYTHONPATH", python_path());
         }
         let model = format!("http://{}", self.model);
         command.env("OPENAI_BASE_URL", format!("{model}/v1")).env("OPENAI_API_KEY", "key");
@@ -343,47 +350,6 @@ fn a_chat_of_the_ai_sdk_resumes() {
     assert!(counted(WORDS - 1).starts_with(shown.as_str().expect("a text")), "{shown}");
 }
 
-/// The first worker is killed while it waits for a person. The second one goes on.
-fn survives(program: &str) {
-    let server = Server::start_with(&[]);
-    let reader = Reader::new("agents", &[("4000", server.address().port())]);
-    let api = server.api();
-    let steps = || -> Vec<Value> {
-        let page = api.get("/v1/sessions/ses_trip/events?types=step&view=payload").expect(200);
-        let steps = page["events"].as_array().into_iter().flatten();
-        steps.flat_map(|step| step["items"].as_array().cloned().unwrap_or_default()).collect()
-    };
-    reader.run("ask.ts");
-    let first = reader.start(program);
-    until("it wants to book", || steps().last().is_some_and(|item| item["call_id"] == "call_7"));
-    drop(first);
-    let message = json!({"type": "message", "payload": {"text": "Or in Bergen"}});
-    api.append("ses_trip", &message).expect(201);
-    let _second = reader.start(program);
-    assert!(Program::start(reader.command("approve.ts").arg("call_7")).has_succeeded());
-    let said = "Booked a hotel in Oslo as call_7. (2 messages)";
-    until("it has booked", || {
-        steps().last().is_some_and(|item| item["content"][0]["text"] == said)
-    });
-    let kinds: Vec<Value> = steps().iter().map(|item| item["type"].clone()).collect();
-    let (call, output) = ("function_call", "function_call_output");
-    // Messages of people have no type.
-    assert_eq!(json!(kinds), json!([null, call, output, call, output, null, "message"]));
-    assert_eq!(reader.asked()["requests"].as_array().map(Vec::len), Some(3));
-}
-
-#[test]
-#[ignore = "needs other programs"]
-fn an_agent_survives_its_process() {
-    survives("agent.ts");
-}
-
-#[test]
-#[ignore = "needs other programs"]
-fn an_agent_in_python_survives_its_process() {
-    survives("agent.py");
-}
-
 #[test]
 #[ignore = "needs other programs"]
 fn users_reach_their_own_chats() {
@@ -412,7 +378,7 @@ fn users_reach_their_own_chats() {
         let mut visit = reader.command("visit.mjs");
         visit.arg(format!("http://127.0.0.1:{backend}")).arg("ses_foreign");
         let visit = visit.output().expect("there is Node");
-        let expected = b"user:u1 forbidden_session client_closed client_closed\n";
+        let expected = b"user:u1 forbidden_scope forbidden_session client_closed client_closed\n";
         assert_eq!(visit.stdout, expected, "{visit:?}");
     }
 }

@@ -43,21 +43,6 @@ const formats = {
   },
 }
 
-/** What the agent's model does: it looks up the weather, then asks to book, then says what has become of it. */
-function step(input) {
-  const outputs = input.filter(item => item.type === 'function_call_output')
-  const call = (name, call_id) => {
-    const id = `fc_${outputs.length}`
-    return { type: 'function_call', id, call_id, name, arguments: '{"city": "Oslo"}', status: 'completed' }
-  }
-  if (outputs.length === 0) return call('weather', 'call_6')
-  if (outputs.length === 1) return call('book', 'call_7')
-  const heard = input.filter(item => item.role === 'user').length
-  const text = `${outputs.at(-1).output} (${heard} messages)`
-  const content = [{ type: 'output_text', text, annotations: [] }]
-  return { type: 'message', id: `msg_${heard}`, role: 'assistant', status: 'completed', content }
-}
-
 createServer(async (request, response) => {
   const json = { 'content-type': 'application/json; charset=utf-8' }
   if (request.url.startsWith('/pace/')) [isSlow, isFailing] = [request.url === '/pace/slow', request.url === '/pace/failing']
@@ -67,10 +52,6 @@ createServer(async (request, response) => {
   const body = JSON.parse(text)
   requests.push(body)
   const [format, wait] = [formats[request.url], (ms = pause) => new Promise(resolve => setTimeout(resolve, ms))]
-  if (!body.stream) {
-    await wait()
-    return response.writeHead(200, json).end(JSON.stringify({ id: 'resp_1', object: 'response', status: 'completed', output: [step(body.input)] }))
-  }
   response.on('close', () => (seen.aborted += response.writableFinished ? 0 : 1))
   response.writeHead(200, { 'content-type': 'text/event-stream' })
   let sequence_number = 0
