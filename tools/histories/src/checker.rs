@@ -112,6 +112,11 @@ fn check_append(append: &Append, place: Option<usize>, log: &[Stored], findings:
                     let text = format!("op {op} expected last seq {:?}", append.expected);
                     findings.add(Kind::WrongConflict, text);
                 }
+                // Only an append with a producer or a key is retried, so its session recognizes it.
+                if place.is_some_and(|place| (place as u64) < current) {
+                    let text = format!("op {op} was stored before its conflict at seq {current}");
+                    findings.add(Kind::WrongConflict, text);
+                }
             }
             AttemptOutcome::Refused => {}
             AttemptOutcome::Unknown => undone = false,
@@ -142,8 +147,8 @@ fn check_ack(
         findings.add(Kind::Moved, format!("op {op} was acknowledged as seq {seq}"));
     }
     let head_fits = if deduped { seq <= last_seq } else { seq == last_seq };
-    // `expected_seq` is checked before retries are recognized.
-    let expected_fits = append.expected.is_none_or(|expected| !deduped || expected == last_seq);
+    // A retry with `expected_seq` is recognized only if its event has met the condition.
+    let expected_fits = append.expected.is_none_or(|expected| !deduped || expected + 1 == seq);
     if !head_fits || !expected_fits {
         let text = format!("op {op}: seq {seq} of {last_seq}, deduped {deduped}");
         findings.add(Kind::DedupeDiffers, text);

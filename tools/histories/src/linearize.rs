@@ -100,11 +100,11 @@ fn take(what: &What, state: &mut Vec<Op>) -> bool {
     let head = state.len() as u64;
     match *what {
         What::Read { last_seq } => last_seq == head,
-        What::Append { expected, outcome: AttemptOutcome::Conflict { current }, .. } => {
-            current == head && expected.is_some_and(|expected| expected != head)
+        What::Append { op, expected, outcome: AttemptOutcome::Conflict { current } } => {
+            current == head && conflicts(op, expected, state)
         }
         What::Append { op, expected, outcome } => {
-            if expected.is_some_and(|expected| expected != head) {
+            if conflicts(op, expected, state) {
                 // It was refused, and the response was lost.
                 return outcome == AttemptOutcome::Unknown;
             }
@@ -126,4 +126,13 @@ fn take(what: &What, state: &mut Vec<Op>) -> bool {
             }
         }
     }
+}
+
+/// An append conflicts if another than itself follows the seq that it expects, or if that seq is
+/// yet to come.
+fn conflicts(op: Op, expected: Option<u64>, state: &[Op]) -> bool {
+    expected.is_some_and(|expected| {
+        let next = usize::try_from(expected).ok().and_then(|index| state.get(index));
+        expected != state.len() as u64 && next != Some(&op)
+    })
 }

@@ -1,6 +1,7 @@
 //! Kinds of appends beside that of one event, and the outcomes of appends.
 
 mod batch;
+mod conditional_retry;
 pub(crate) mod durable_streams;
 mod lines;
 pub(crate) mod outcome;
@@ -31,7 +32,7 @@ impl Machine {
             Kind::Stream(stream) => return self.append_stream(slot, append, stream, with.closes),
         };
         if matches!(outcome, Applied::Refused(_)) {
-            return outcome;
+            return self.recognize_conditional_retry(slot, append).unwrap_or(outcome);
         }
         let clock = self.clock;
         if let Some(run) = with.run.and_then(|run| self.change(id, slot).run_mut(run)) {

@@ -2,6 +2,7 @@
 
 mod append_outcome;
 mod command_formats;
+mod conditional_retry;
 pub(crate) mod contexts;
 mod creation;
 mod durable_streams;

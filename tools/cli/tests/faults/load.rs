@@ -200,8 +200,8 @@ impl ClientLoop {
         Some(outcome)
     }
 
-    /// Appends with the newest `expected_seq`, without retries, since their outcome would be
-    /// ambiguous.
+    /// Appends with the newest `expected_seq`, without retries, since these appends have no
+    /// producer or key.
     fn contend(&mut self) {
         while !self.record.is_stopped() {
             let expected = Some(self.head);

@@ -28,10 +28,11 @@ fn disturb(dice: &mut Dice, history: &mut History, log: &mut [Stored]) {
             let attempts = &mut history.appends[place].attempts;
             let place = dice.index(attempts.len());
             if let AttemptOutcome::Acked { seq, last_seq, deduped } = &mut attempts[place].outcome {
-                match dice.below(3) {
+                match dice.below(4) {
                     0 => *seq = dice.between(1, log.len() as u64),
                     1 => *last_seq = dice.between(1, log.len() as u64),
-                    _ => *deduped = !*deduped,
+                    2 => *deduped = !*deduped,
+                    _ => attempts[place].outcome = AttemptOutcome::Conflict { current: *last_seq },
                 }
             }
         }

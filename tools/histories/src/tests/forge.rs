@@ -29,7 +29,7 @@ fn true_histories_are_accepted() {
 /// Manipulates a correct history; `None` if it does not apply to this one.
 type Forgery = fn(&mut Dice, &mut History, &mut Vec<Stored>) -> Option<()>;
 
-const FORGERIES_OF_LOGS: [(Kind, Forgery); 19] = [
+const FORGERIES_OF_LOGS: [(Kind, Forgery); 20] = [
     (Kind::Hole, |dice, _, log| {
         let place = place(dice, log)?;
         log[place].seq += 1;
@@ -107,6 +107,13 @@ const FORGERIES_OF_LOGS: [(Kind, Forgery); 19] = [
         let attempts = vec![Attempt { start: Time(0), end: LATE, outcome }];
         let expected = Some(current);
         history.appends.push(Append { op, digest: 0, expected, producer: None, attempts });
+        Some(())
+    }),
+    (Kind::WrongConflict, |_, history, log| {
+        let is_stored = |append: &&mut Append| append.expected.is_some() && first(append).is_some();
+        let append = history.appends.iter_mut().find(is_stored)?;
+        let outcome = AttemptOutcome::Conflict { current: log.len() as u64 };
+        append.attempts.push(Attempt { start: LATE, end: LATE + 1, outcome });
         Some(())
     }),
     (Kind::StaleRead, |dice, history, log| {

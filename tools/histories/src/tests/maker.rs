@@ -1,6 +1,8 @@
 //! Generates correct histories: operations with random times on one log, applied in the order in
 //! which they take effect.
 
+use std::collections::BTreeSet;
+
 use crate::dice::Dice;
 use crate::history::{Append, Attempt, AttemptOutcome, History, Op, Page, Read, Stored, Stream};
 use crate::time::Time;
@@ -12,7 +14,7 @@ pub(super) struct Shape {
     pub(super) producers: u32,
     /// Clients that append once.
     pub(super) plain: u32,
-    /// Clients that append with `expected_seq`.
+    /// Clients that append with a key and retry. If there are any, appends may have `expected_seq`.
     pub(super) careful: u32,
     /// Clients that read.
     pub(super) readers: u32,
@@ -54,10 +56,13 @@ pub(super) fn make(dice: &mut Dice, shape: Shape) -> (History, Vec<Stored>) {
         History { create_asked: Some(Time(0)), created: Some(Time(1)), ..History::default() };
     let mut maker = Maker { dice, history, moments: Vec::new(), pace: shape.pace };
     for producer in 0..shape.producers {
-        maker.producer(producer, shape.calls);
+        maker.retrying(Some(producer), shape.calls);
     }
-    for _ in 0..shape.plain + shape.careful {
+    for _ in 0..shape.plain {
         maker.single(shape.calls);
+    }
+    for _ in 0..shape.careful {
+        maker.retrying(None, shape.calls);
     }
     for _ in 0..shape.readers {
         maker.reader(shape.calls);
@@ -110,10 +115,10 @@ impl Maker<'_> {
         end
     }
 
-    fn producer(&mut self, producer: u32, calls: u32) {
+    fn retrying(&mut self, producer: Option<u32>, calls: u32) {
         let mut at = Time(10);
         for count in 1..=u64::from(calls) {
-            let append = self.append(Some((producer, count)));
+            let append = self.append(producer.map(|producer| (producer, count)));
             while self.dice.permille(300) {
                 at = self.attempt(append, at, false);
             }
@@ -145,12 +150,14 @@ impl Maker<'_> {
     fn apply(&mut self, careful: bool) -> Vec<Stored> {
         self.moments.sort_unstable();
         let mut log: Vec<Stored> = Vec::new();
+        let mut attempted = BTreeSet::new();
         for (at, what) in std::mem::take(&mut self.moments) {
             match what {
                 What::Read { page, start, end } => self.read(page, (start, end), &log),
                 What::Attempt { append, attempt } => {
-                    let head = log.len() as u64;
-                    self.choose_expected(append, head, careful);
+                    if attempted.insert(append) {
+                        self.choose_expected(append, log.len() as u64, careful);
+                    }
                     let append = &mut self.history.appends[append];
                     let outcome = apply_one(append, at, &mut log);
                     let known = &mut append.attempts[attempt].outcome;
@@ -163,7 +170,7 @@ impl Maker<'_> {
         log
     }
 
-    /// Only appends with a single attempt may have an `expected_seq`, which may be wrong.
+    /// The `expected_seq` may be wrong. A producer has none, since it must store every event.
     fn choose_expected(&mut self, append: usize, head: u64, careful: bool) {
         let guess = self.dice.below(2);
         let wants = careful && self.dice.permille(500);
@@ -195,12 +202,12 @@ impl Maker<'_> {
 
 fn apply_one(append: &Append, at: Time, log: &mut Vec<Stored>) -> AttemptOutcome {
     let head = log.len() as u64;
-    if append.expected.is_some_and(|expected| expected != head) {
-        return AttemptOutcome::Conflict { current: head };
-    }
     let known = log.iter().find(|event| event.op == Some(append.op));
     if let Some(event) = known {
         return AttemptOutcome::Acked { seq: event.seq, last_seq: head, deduped: true };
+    }
+    if append.expected.is_some_and(|expected| expected != head) {
+        return AttemptOutcome::Conflict { current: head };
     }
     let seq = head + 1;
     log.push(Stored { seq, op: Some(append.op), digest: append.digest, at: at.0 });

@@ -97,6 +97,7 @@ names! {
         TornTailCut "torn tail cut at start",
         UnknownOutcome "outcome unknown to a client",
         DedupedRetry "retry answered from memory",
+        ConditionalRetry "retry with an expected seq recognized",
         ConflictAnswered "conflict answered",
         VersionConflict "conflict of versions answered",
         MetadataRemoved "key of metadata removed",

@@ -25,7 +25,7 @@ pub(crate) enum Role {
     Keyed,
     /// Appends without anything by which a retry could be recognized, so it does not retry.
     Plain,
-    /// Appends with `expected_seq`.
+    /// Appends with `expected_seq`. Most of its appends have a key, and are retried.
     Careful,
     /// Reads sessions and pages of events.
     Reader,
@@ -111,6 +111,8 @@ pub(crate) struct Client {
     read_began: Option<Time>,
     /// An append with an unknown outcome, to be retried.
     unresolved: Option<usize>,
+    /// Whether its last append has an idempotency key.
+    has_key: bool,
     /// The `producer_seq` of its last append.
     count: u64,
     /// The index of its subscription; `None` while it has none.
@@ -141,6 +143,7 @@ impl Client {
             call: None,
             read_began: None,
             unresolved: None,
+            has_key: false,
             count: 0,
             stream: None,
             cursor: 0,
@@ -197,7 +200,7 @@ impl Client {
         let mut request: Request = match &what {
             What::Create => ground.create(self.session, now).into(),
             What::Append { place } => {
-                ground.attempt(self.session, *place, self.role == Role::Keyed, now).into()
+                ground.attempt(self.session, *place, self.has_key, now).into()
             }
             What::Get => Query::Session(ground.names[self.session].clone()).into(),
             What::Page { cursor } => Query::Events(EventsPage {
@@ -276,28 +279,29 @@ impl Client {
                 _ => What::Page { cursor },
             });
         }
-        let is_keyed = self.role == Role::Keyed;
-        if is_keyed && !ground.keys[self.session].has_room() {
+        // An append that expects a future seq can be stored even after its retry has conflicted.
+        // The window of keys could not count that.
+        let is_ahead = self.role == Role::Careful && self.dice.permille(100);
+        self.has_key = matches!(self.role, Role::Keyed | Role::Careful) && !is_ahead;
+        if self.has_key && !ground.keys[self.session].has_room() {
             return None;
         }
-        let place = self.want(ground);
-        if is_keyed {
+        let place = self.want(ground, is_ahead);
+        if self.has_key {
             ground.keys[self.session].take(place);
         }
         Some(What::Append { place })
     }
 
-    fn want(&mut self, ground: &mut Ground) -> usize {
+    fn want(&mut self, ground: &mut Ground, is_ahead: bool) -> usize {
         let padding = self.dice.below(self.padding_max + 1);
         let padding = usize::try_from(padding).expect("events are small");
         let producer = (self.role == Role::Producer).then(|| {
             self.count += 1;
             (self.id, self.count)
         });
-        let expected = (self.role == Role::Careful).then(|| {
-            let wrong = u64::from(self.dice.permille(100));
-            ground.heads[self.session] + wrong
-        });
+        let expected =
+            (self.role == Role::Careful).then(|| ground.heads[self.session] + u64::from(is_ahead));
         ground.want(self.session, padding, producer, expected)
     }
 
@@ -433,7 +437,10 @@ impl Client {
         let refusal = match reply {
             Reply::Appended(Appended { seq, last_seq, deduped, .. }) => {
                 if *deduped {
-                    ground.counters.reach(Reached::DedupedRetry);
+                    ground.counters.reach(match self.role {
+                        Role::Careful => Reached::ConditionalRetry,
+                        _ => Reached::DedupedRetry,
+                    });
                 }
                 let (seq, last_seq) = (seq.0, last_seq.0);
                 return AttemptOutcome::Acked { seq, last_seq, deduped: *deduped };
@@ -479,7 +486,7 @@ impl Client {
         let append = &mut ground.histories[self.session].appends[place];
         let attempt = append.attempts.last_mut().expect("it was tried");
         (attempt.end, attempt.outcome) = (now, outcome);
-        let retries = matches!(self.role, Role::Producer | Role::Keyed);
+        let retries = self.role == Role::Producer || self.has_key;
         self.unresolved = None;
         match outcome {
             AttemptOutcome::Acked { last_seq, .. } => ground.saw_head(self.session, last_seq),

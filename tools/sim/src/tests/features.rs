@@ -30,6 +30,11 @@ fn all_features_work_together_under_faults() {
 }
 
 #[test]
+fn a_retry_with_an_expected_seq_is_recognized() {
+    reaches("extras=none faults=kill,partition seconds=3", &[Reached::ConditionalRetry]);
+}
+
+#[test]
 fn scripts_meet_the_next_life_of_an_id() {
     reaches(
         "extras=none contexts=on imports=on reuse=on faults=kill,partition \

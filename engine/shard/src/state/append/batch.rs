@@ -25,8 +25,7 @@ impl Machine {
         {
             return Applied::Refused(Box::new(Refusal::expected_seq(expected, session.last_seq.0)));
         }
-        let attempts: Vec<Attempt<'_>> =
-            append.events.iter().map(|event| Attempt::of(event, None, with)).collect();
+        let attempts = attempts_of(append, with);
         if let Some(receipts) = repeated(session, &attempts, batch.fingerprint) {
             self.note_retry(slot, receipts[0].seq, receipts[receipts.len() - 1].seq);
             return Applied::AppendedBatch(slot, receipts);
@@ -73,7 +72,29 @@ impl Machine {
     }
 }
 
+/// The receipts of a batch, if the session recognizes every event as a retry.
+pub(super) fn stored(
+    session: &Session,
+    append: &AppendView<'_>,
+    batch: &BatchHead,
+    with: With,
+) -> Option<Vec<Appended>> {
+    let attempts = attempts_of(append, with);
+    let receipt = |decision| match decision {
+        Decision::Append(_) => None,
+        Decision::Deduped(seq) => Some(session.appended(seq, true)),
+    };
+    repeated(session, &attempts, batch.fingerprint)
+        .or_else(|| decide(session, &attempts).ok()?.into_iter().map(receipt).collect())
+}
+
+#[inline(always)]
+fn attempts_of<'a>(append: &AppendView<'a>, with: With) -> Vec<Attempt<'a>> {
+    append.events.iter().map(|event| Attempt::of(event, None, with)).collect()
+}
+
 /// The receipts of a batch, if it is a retry of the latest batch of its last event's producer.
+#[inline(always)]
 fn repeated(
     session: &Session,
     attempts: &[Attempt<'_>],
@@ -97,6 +118,7 @@ fn repeated(
 }
 
 /// Decides about each event as if those before it were appended.
+#[inline(always)]
 fn decide(session: &Session, attempts: &[Attempt<'_>]) -> Result<Vec<Decision>, Refusal> {
     let mut next = session.last_seq.next();
     let mut counters: BTreeMap<&str, u64> = BTreeMap::new();

@@ -16,12 +16,12 @@ use rkyv::util::AlignedVec;
 use crate::state::machine::Place;
 use crate::tests::world::{World, append, id};
 
-fn event(producer: Option<(&str, u64)>, text: &str) -> BatchEvent {
+pub(super) fn event(producer: Option<(&str, u64)>, text: &str) -> BatchEvent {
     let single = append("s", producer, text);
     BatchEvent { fragment: single.fragment, dedupe: single.dedupe, fingerprint: single.fingerprint }
 }
 
-fn batch(events: Vec<BatchEvent>, expected_seq: Option<u64>) -> Command {
+pub(super) fn batch(events: Vec<BatchEvent>, expected_seq: Option<u64>) -> Command {
     let mut fingerprint = [7_u8; 16];
     for (place, byte) in events.iter().flat_map(|event| event.fingerprint).enumerate() {
         fingerprint[place % 16] = fingerprint[place % 16].wrapping_mul(31) ^ byte;

@@ -47,7 +47,7 @@ fn retries_conflicts_and_bad_fields_get_their_responses() {
     let guarded = json!({"producer_seq": 2, "expected_seq": 0});
     let body = append(guarded).refused(409, "expected_seq_conflict");
     assert_eq!(body["message"], "Expected seq 0, current seq is 1");
-    append(json!({"expected_seq": 0})).refused(409, "expected_seq_conflict");
+    assert_eq!(append(json!({"expected_seq": 0})).expect(201), reply(1, 1, true));
     append(json!({"refs": []})).refused(400, "invalid_refs");
     append(json!({"refs": {"to_seq": -1}})).refused(400, "invalid_event");
     append(json!({"metadata": "x"})).refused(400, "invalid_metadata");
@@ -318,4 +318,31 @@ fn expected_seq_guards_the_head() {
     let body = guarded(9, json!(7)).refused(409, "expected_seq_conflict");
     assert_eq!(body["message"], "Expected seq 7, current seq is 2");
     guarded(9, json!(2)).refused(409, "producer_seq_conflict");
+}
+
+#[test]
+fn the_retry_of_a_stored_append_differs_from_a_lost_race() {
+    let server = Server::shared();
+    let api = server.api();
+    let keyed = |key: &str| json!({"type": "t", "payload": {}, "idempotency_key": key});
+    let batch = |first: Value, second: Value| json!({"events": [first, second]});
+    let receipts = json!({"events": [reply(1, 3, true), reply(2, 3, true)]});
+    let producers = ["me", "other"].map(|id| batch(numbered(id, 1), numbered(id, 2)));
+    let keys = ["me", "other"].map(|key| batch(keyed(key), keyed("second")));
+    for ([mut own, mut other], expected) in [
+        (["me", "other"].map(|id| numbered(id, 1)), reply(1, 2, true)),
+        (["me", "other"].map(keyed), reply(1, 2, true)),
+        (producers, receipts.clone()),
+        (keys, receipts),
+    ] {
+        (own["expected_seq"], other["expected_seq"]) = (json!(0), json!(0));
+        let id = api.session("conditional");
+        api.append(&id, &own).expect(201);
+        api.append(&id, &numbered("later", 1)).expect(201);
+
+        let before = (api.row(&id), api.events(&id));
+        assert_eq!(api.append(&id, &own).expect(201), expected);
+        api.append(&id, &other).refused(409, "expected_seq_conflict");
+        assert_eq!((api.row(&id), api.events(&id)), before);
+    }
 }
