@@ -30,6 +30,8 @@ use crate::{native, operator, phoenix, streams};
 // Operation, method, path, access, action in the audit trail, summary.
 sessions::routes! {
     Description GET "/openapi.json" Open Unknown "Read this description";
+    ContextsDescription GET "/openapi/contexts.json" Open Unknown
+        "Describe contexts and conversations";
     OpenAiDescription GET "/openapi/openai.json" Open Unknown "Describe OpenAI's conversations";
     StreamsDescription GET "/openapi/streams.json" Open Unknown "Describe Durable Streams";
     SubscriptionsDescription GET "/openapi/subscriptions.json" Open Unknown
@@ -335,7 +337,8 @@ impl Router {
 }
 
 fn hot_session_of<O>(route: &Route<O>, is_tail: bool) -> Option<SessionId> {
-    route.needs().filter(|(scope, _)| is_tail || *scope == Scope::Append)?.1.cloned()
+    let (scope, session) = route.needs()?;
+    session.filter(|_| is_tail || matches!(scope, Scope::Post | Scope::Append)).cloned()
 }
 
 /// The audit entry of a request to any API.

@@ -1,15 +1,27 @@
-//! The OpenAPI schemas of contexts and conversations.
+//! The OpenAPI document of contexts and conversations.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use sessions::openapi::{
-    Named, any_object, boolean, integer, list, one_of, or_null, reference, string, text, time, with,
+    self, Named, add_paths, any_object, boolean, integer, list, one_of, or_null, reference, string,
+    text, time, with,
 };
 
-pub(crate) fn schemas() -> Named {
+use super::routes::{ROUTES, details};
+use crate::native;
+
+pub(crate) fn document() -> Value {
+    let mut paths = Named::new();
+    add_paths(&mut paths, ROUTES, details);
+    let about = ("Starcite: contexts and conversations", "Logs of messages for models.");
+    openapi::document(about, &["/"], paths, schemas())
+}
+
+fn schemas() -> Named {
     let ratio = json!({"type": "number", "exclusiveMinimum": 0, "maximum": 1});
     let status = one_of(&["active", "tombstoned"]);
     let (if_version, messages) = (or_null(integer(0)), list(&reference("Message")));
     let mut schemas = sessions::schemas! {
+        ErrorResponse { "error": text(), "message": string(), "current_version?": integer(0) }
         Policy {
             "strategy": one_of(&["last_n", "skip_parts", "manual"]),
             "config?": or_null(any_object()),
@@ -104,5 +116,7 @@ pub(crate) fn schemas() -> Named {
         }
     };
     schemas["Part"]["additionalProperties"] = true.into();
+    // An erasure returns the same receipt as that of a session.
+    schemas.insert("Deletion".to_owned(), native::openapi::schemas::all()["Deletion"].clone());
     schemas
 }

@@ -186,7 +186,7 @@ pub(crate) fn audit_entry(method: &Method, path: &str) -> Entry {
 }
 
 /// The OpenAPI description of an operation; `None` for a WebSocket, which OpenAPI cannot describe.
-pub(crate) fn details(operation: Operation) -> Option<Details> {
+pub(super) fn details(operation: Operation) -> Option<Details> {
     use Operation as O;
     const CONTEXT: &[Code] = &errors(Code::ContextNotFound, Code::ContextTombstoned);
     const CONVERSATION: &[Code] = &errors(Code::ConversationNotFound, Code::ConversationTombstoned);

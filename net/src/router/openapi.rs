@@ -1,4 +1,4 @@
-//! The OpenAPI documents. An API with errors of its own has a document of its own.
+//! The OpenAPI documents: one for the sessions API, and one for each other API.
 
 use std::sync::OnceLock;
 
@@ -15,6 +15,7 @@ pub(crate) fn description(operation: Operation) -> Option<Bytes> {
     static DOCUMENTS: [OnceLock<Bytes>; ROUTES.len()] = [const { OnceLock::new() }; ROUTES.len()];
     let build = match operation {
         Operation::Description => document,
+        Operation::ContextsDescription => contexts::openapi::document,
         Operation::OpenAiDescription => openai::openapi::document,
         Operation::StreamsDescription => streams::openapi::document,
         Operation::SubscriptionsDescription => subscriptions::openapi::document,
@@ -28,13 +29,10 @@ fn document() -> Value {
     let mut paths = Named::new();
     add_paths(&mut paths, native::routes::ROUTES, native::routes::described);
     add_paths(&mut paths, stream::ROUTES, |_| Some(stream::details()));
-    add_paths(&mut paths, contexts::routes::ROUTES, contexts::routes::details);
     add_paths(&mut paths, operator::routes::ROUTES, operator::routes::details);
     add_paths(&mut paths, ROUTES, |operation| {
         (operation == Operation::Description).then(|| Details::json("JsonObject"))
     });
-    let mut schemas = native::openapi::schemas::all();
-    schemas.extend(contexts::openapi::schemas());
     let about = ("Starcite", "Sessions: ordered, append-only logs of events.");
-    openapi::document(about, &["/"], paths, schemas)
+    openapi::document(about, &["/"], paths, native::openapi::schemas::all())
 }

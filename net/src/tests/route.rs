@@ -74,17 +74,21 @@ fn listed<O: PartialEq>(rows: &[Row<O>], undescribed: &[O]) -> Vec<Described> {
 fn each_document_has_exactly_the_routes_of_its_tables() {
     use operator::routes::Operation::{Demo, DemoFile, Page, PageFile};
     use router::Operation as Own;
-    let [openai, streams, subscriptions] =
-        [Own::OpenAiDescription, Own::StreamsDescription, Own::SubscriptionsDescription];
+    let [contexts, openai, streams, subscriptions] = [
+        Own::ContextsDescription,
+        Own::OpenAiDescription,
+        Own::StreamsDescription,
+        Own::SubscriptionsDescription,
+    ];
     let main = [
         listed(native::routes::ROUTES, &[Operation::ChangeSessionByForm]),
         listed(native::routes::stream::ROUTES, &[]),
-        listed(contexts::routes::ROUTES, &[contexts::routes::Operation::FollowContext]),
         listed(operator::routes::ROUTES, &[Page, PageFile, Demo, DemoFile]),
-        listed(router::ROUTES, &[Own::Script, openai, streams, subscriptions]),
+        listed(router::ROUTES, &[Own::Script, contexts, openai, streams, subscriptions]),
     ];
     for (document, mut listed) in [
         (Own::Description, main.concat()),
+        (contexts, listed(contexts::routes::ROUTES, &[contexts::routes::Operation::FollowContext])),
         (openai, listed(openai::routes::ROUTES, &[])),
         (streams, listed(streams::routes::ROUTES, &[])),
         (subscriptions, listed(subscriptions::routes::ROUTES, &[])),

@@ -1,9 +1,11 @@
-//! The description of the clients' routes, and a third-party fuzzer that uses it.
+//! The descriptions of the clients' routes, and a third-party fuzzer that uses them.
 
 mod clients;
 
+use std::fs;
 use std::process::Command;
 
+use serde_json::Value;
 use services::python_package;
 
 use crate::harness::http::Request;
@@ -12,6 +14,23 @@ use crate::harness::server::Server;
 
 /// The default number of requests for each operation; `OPENAPI_REQUESTS` overrides it.
 const REQUESTS: &str = "8";
+
+/// The documents of sessions and of contexts as one, because the fuzzer takes long to start.
+fn both_documents(server: &Server) -> Value {
+    let mut both = server.api().get("/openapi.json").expect(200);
+    // Each document has its own `ErrorResponse`.
+    let contexts = server.api().get("/openapi/contexts.json").expect(200).to_string();
+    let contexts = contexts.replace("ErrorResponse", "ContextErrorResponse");
+    let contexts: Value = serde_json::from_str(&contexts).unwrap();
+    for part in ["/paths", "/components/schemas"] {
+        let members = both.pointer_mut(part).and_then(Value::as_object_mut).unwrap();
+        for (name, member) in contexts.pointer(part).and_then(Value::as_object).unwrap() {
+            let replaced = members.insert(name.clone(), member.clone());
+            assert!(replaced.is_none_or(|other| other == *member), "{name} has two meanings");
+        }
+    }
+    both
+}
 
 #[test]
 #[ignore = "needs Python"]
@@ -27,6 +46,8 @@ fn every_described_request_gets_a_described_response() {
         let append = Request::post(&format!("/v1/sessions/{id}/append"));
         server.api().call(&append.json_text(r#"{"type":"note","payload":{}}"#)).expect(201);
     }
+    let document = server.directory().join("described.json");
+    fs::write(&document, both_documents(&server).to_string()).unwrap();
     let place = python_package("schemathesis", "4.32.5");
     let requests = std::env::var("OPENAPI_REQUESTS").unwrap_or_else(|_| REQUESTS.to_owned());
     let seed = random::announced("described requests").bits() >> 32;
@@ -37,7 +58,8 @@ fn every_described_request_gets_a_described_response() {
         .args(["--checks", checks, "--max-examples", &requests, "--seed", &seed.to_string()])
         // A stream of events does not end.
         .args(["--exclude-operation-id", "FollowSession"])
-        .arg(format!("http://{}/openapi.json", server.address()))
+        .args(["--url", &format!("http://{}", server.address())])
+        .arg(document)
         .current_dir(server.directory())
         .env("PYTHONPATH", place)
         .output()

@@ -45,14 +45,10 @@ fn every_route_refuses_an_unknown_name_before_any_effect() {
     let before = state();
 
     let document = api.get("/openapi.json").expect(200);
-    let is_of_sessions = |path: &str| {
-        let others = ["/v1/contexts", "/v1/conversations"];
-        path.starts_with("/v1/") && !others.iter().any(|other| path.starts_with(other))
-    };
     let mut count = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
-            if !is_of_sessions(path) {
+            if !path.starts_with("/v1/") {
                 continue;
             }
             let operation = operation["operationId"].as_str().unwrap();

@@ -75,15 +75,6 @@ func main() {
 	rest := must(client.SessionsAPI.ListSessions(ctx).Metadata(filter).Cursor(first.GetNextCursor()).Execute())
 	equal(rest.Sessions[0].Id, "go2")
 
-	must(client.ContextsAPI.PutContext(ctx, "go-context").ContextInput(*starcite.NewContextInput(1000)).Execute())
-	message := starcite.NewMessageInput([]map[string]any{{"text": "Hi"}}, "user")
-	must(client.ContextsAPI.AppendContextMessage(ctx, "go-context").
-		ContextMessageAppend(*starcite.NewContextMessageAppend(*message)).Execute())
-	window := must(client.ContextsAPI.ReadContextWindow(ctx, "go-context").Execute())
-	equal(window.Messages[0].Parts, message.Parts)
-	must(client.ConversationsAPI.PutConversation(ctx, "go-talk").ConversationInput(starcite.ConversationInput{}).Execute())
-	equal(must(client.ConversationsAPI.ReadConversation(ctx, "go-talk").Execute()).LastSeq, int64(0))
-
 	must(client.SessionsAPI.DeleteSession(ctx, id).CreatedAt(made.CreatedAt).Execute())
 	_, _, err := client.SessionsAPI.ReadSession(ctx, id).Execute()
 	refusal := err.(*starcite.GenericOpenAPIError).Model().(starcite.ErrorResponse)

@@ -1,6 +1,7 @@
 // Uses a server through the types that openapi-typescript makes, and openapi-fetch.
 import { deepStrictEqual as equal } from "node:assert";
 import createClient from "openapi-fetch";
+import type { paths as contextPaths } from "./contexts.js";
 import type { paths } from "./starcite.js";
 
 const client = createClient<paths>({ baseUrl: process.argv[2] });
@@ -42,14 +43,15 @@ const first = await answer(client.GET("/v1/sessions", { params: { query: mine } 
 const next = { ...mine, cursor: first.next_cursor! };
 equal((await answer(client.GET("/v1/sessions", { params: { query: next } }))).sessions[0].id, "typescript2");
 
+const contexts = createClient<contextPaths>({ baseUrl: process.argv[2] });
 const context = { params: { path: { id: "typescript-context" } } };
 const message = { role: "user", parts: [{ type: "text", text: "Hi" }] };
-await answer(client.PUT("/v1/contexts/{id}", { ...context, body: { token_budget: 1000 } }));
-await answer(client.POST("/v1/contexts/{id}/messages", { ...context, body: { message } }));
-equal((await answer(client.GET("/v1/contexts/{id}/context", context))).messages[0].parts, message.parts);
+await answer(contexts.PUT("/v1/contexts/{id}", { ...context, body: { token_budget: 1000 } }));
+await answer(contexts.POST("/v1/contexts/{id}/messages", { ...context, body: { message } }));
+equal((await answer(contexts.GET("/v1/contexts/{id}/context", context))).messages[0].parts, message.parts);
 const conversation = { params: { path: { id: "typescript-talk" } } };
-await answer(client.PUT("/v1/conversations/{id}", { ...conversation, body: {} }));
-await answer(client.POST("/v1/conversations/{id}/messages", { ...conversation, body: { message } }));
+await answer(contexts.PUT("/v1/conversations/{id}", { ...conversation, body: {} }));
+await answer(contexts.POST("/v1/conversations/{id}/messages", { ...conversation, body: { message } }));
 
 await answer(client.DELETE("/v1/sessions/{id}", { params: { ...params, query: { created_at: made.created_at } } }));
 equal((await client.GET("/v1/sessions/{id}", { params })).error?.error, "session_not_found");

@@ -1,10 +1,12 @@
-"""Uses a server through the client that openapi-python-client makes."""
+"""Uses a server through the clients that openapi-python-client makes."""
 
 import sys
 
+import contexts_client
+from contexts_client import models
+from contexts_client.api.contexts import append_context_message, put_context, read_context_window
+from contexts_client.api.conversations import put_conversation, read_conversation
 from starcite_client import Client
-from starcite_client.api.contexts import append_context_message, put_context, read_context_window
-from starcite_client.api.conversations import put_conversation, read_conversation
 from starcite_client.api.events import append_events, read_events
 from starcite_client.api.runs import end_run, read_run, renew_run, start_run
 from starcite_client.api.sessions import change_session, create_session, delete_session, list_sessions, read_session
@@ -44,12 +46,13 @@ filters = ListSessionsMetadata.from_dict({"metadata.user": ID})
 rest = list_sessions.sync(client=client, metadata=filters, cursor=first.next_cursor)
 assert [session.id for session in first.sessions + rest.sessions] == [ID, ID + "2"]
 
-put_context.sync("python-context", client=client, body=ContextInput(token_budget=1000))
-message = MessageInput(role="user", parts=[free])
-append_context_message.sync("python-context", client=client, body=ContextMessageAppend(message=message))
-assert read_context_window.sync("python-context", client=client).messages[0].parts == [free]
-put_conversation.sync("python-talk", client=client, body=ConversationInput())
-assert read_conversation.sync("python-talk", client=client).last_seq == 0
+contexts = contexts_client.Client(base_url=sys.argv[1])
+put_context.sync("python-context", client=contexts, body=models.ContextInput(token_budget=1000))
+message = models.MessageInput(role="user", parts=[models.JsonObject.from_dict(FREE)])
+append_context_message.sync("python-context", client=contexts, body=models.ContextMessageAppend(message=message))
+assert read_context_window.sync("python-context", client=contexts).messages[0].parts == message.parts
+put_conversation.sync("python-talk", client=contexts, body=models.ConversationInput())
+assert read_conversation.sync("python-talk", client=contexts).last_seq == 0
 
 assert delete_session.sync(ID, client=client, created_at=made.created_at).id == ID
 assert read_session.sync(ID, client=client).error == "session_not_found"

@@ -32,6 +32,8 @@ fn in_python() {
         export PYTHONPATH=$TOOLS:.
         python3 -m openapi_python_client generate --url $URL/openapi.json \\
             --meta none --output-path starcite_client
+        python3 -m openapi_python_client generate --url $URL/openapi/contexts.json \\
+            --meta none --output-path contexts_client
         python3 client.py $URL";
     check("client.py", include_str!("client.py"), &tools, commands);
 }
@@ -48,6 +50,7 @@ fn in_typescript() {
     let commands = "
         ln -s $TOOLS node_modules
         node_modules/.bin/openapi-typescript $URL/openapi.json -o starcite.d.ts
+        node_modules/.bin/openapi-typescript $URL/openapi/contexts.json -o contexts.d.ts
         node_modules/.bin/tsc client.mts --strict --skipLibCheck --module nodenext --types node
         node client.mjs $URL";
     check("client.mts", include_str!("client.mts"), &tools, commands);

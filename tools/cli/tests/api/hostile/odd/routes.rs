@@ -17,8 +17,9 @@ use crate::harness::tokens::with;
 
 /// Opens the older APIs of a server that takes tokens.
 pub(super) const API_KEY: &str = "a-key-for-the-older-apis";
-const DOCUMENTS: [&str; 4] = [
+const DOCUMENTS: [&str; 5] = [
     "/openapi.json",
+    "/openapi/contexts.json",
     "/openapi/openai.json",
     "/openapi/streams.json",
     "/openapi/subscriptions.json",
