@@ -78,7 +78,7 @@ pub enum Scope {
     Create,
     /// Reading and tailing sessions.
     Read,
-    /// Appending events.
+    /// Appending events, writing runs and closing sessions. It implies `Stop` and `Post`.
     Append,
     /// Issuing tokens for users and agents.
     Issue,
@@ -86,11 +86,20 @@ pub enum Scope {
     Delete,
     /// Asking workers to stop.
     Stop,
+    /// Appending events and batches outside runs.
+    Post,
 }
 
 impl Scope {
-    pub const ALL: [Scope; 6] =
-        [Scope::Create, Scope::Read, Scope::Append, Scope::Issue, Scope::Delete, Scope::Stop];
+    pub const ALL: [Scope; 7] = [
+        Scope::Create,
+        Scope::Read,
+        Scope::Append,
+        Scope::Issue,
+        Scope::Delete,
+        Scope::Stop,
+        Scope::Post,
+    ];
 
     /// Its name in tokens and settings.
     pub fn name(self) -> &'static str {
@@ -101,6 +110,7 @@ impl Scope {
             Scope::Issue => "auth:issue",
             Scope::Delete => "session:delete",
             Scope::Stop => "session:stop",
+            Scope::Post => "session:post",
         }
     }
 

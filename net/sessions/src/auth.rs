@@ -53,7 +53,7 @@ use model::request::{Query, Request, What};
 use node::{Confirmation, Delegated, Gateway};
 use principal::Grant;
 use refusals::{Digest, Refusals};
-use rights::{Role, contexts_need_key};
+use rights::{Role, ScopeSet, contexts_need_key};
 
 use crate::changes::Audience;
 use crate::identity::Identity;
@@ -87,7 +87,7 @@ pub struct Caller {
     pub identity: Identity,
     source: Source,
     role: Role,
-    scopes: Vec<Scope>,
+    scopes: ScopeSet,
     /// The sessions that the token is limited to, ordered by id; empty if it is not limited.
     only: Vec<SessionId>,
     /// The sessions that the caller may reach; `None` if it may reach all.
@@ -121,7 +121,7 @@ impl Caller {
             identity: Identity::service(),
             source: Source::Anonymous,
             role: Role::Service,
-            scopes: Scope::ALL.to_vec(),
+            scopes: ScopeSet::of(&Scope::ALL),
             only: Vec::new(),
             fence: None,
             expires_at: None,
@@ -135,7 +135,7 @@ impl Caller {
     /// The caller with the key of the older APIs, which have no tenants and no scopes. Requests for
     /// sessions refuse this caller.
     fn with_key(refusals: &Rc<Refusals>) -> Caller {
-        Caller { scopes: Vec::new(), ..Caller::anonymous(refusals) }
+        Caller { scopes: ScopeSet::of(&[]), ..Caller::anonymous(refusals) }
     }
 
     /// The operator, who reaches all sessions. The tenant only appears in the events it causes.
@@ -161,7 +161,7 @@ impl Caller {
         Caller {
             source: Source::Issuer,
             role,
-            scopes: claims.scopes,
+            scopes: ScopeSet::of(&claims.scopes),
             only: claims.session.into_iter().collect(),
             fence: Some(fence),
             expires_at: Some(SystemTime::UNIX_EPOCH + Duration::from_secs(claims.expires_at)),
@@ -182,7 +182,7 @@ impl Caller {
         Caller {
             source: Source::Server,
             role: if *principal.kind == *"agent" { Role::ConfinedAgent } else { Role::User },
-            scopes: grant.scopes(),
+            scopes: ScopeSet::of(&grant.scopes()),
             only: grant.sessions(),
             fence: Some(grant.fence()),
             expires_at: Some(SystemTime::UNIX_EPOCH + Duration::from_secs(grant.exp)),
@@ -280,18 +280,22 @@ impl Caller {
     ) -> impl Future<Output = Reply> + Unpin {
         match &self.fence {
             None => Either::Left(gateway.start(request)),
-            // No rule of `call_within` is about appends, so they need no room for its future.
-            Some(fence)
-                if matches!(
-                    request.what,
-                    What::Do(Command::Append(_) | Command::AppendBatch(_) | Command::AppendWith(_))
-                ) =>
-            {
+            // No rule of `call_within` refuses these appends, so they need no room for its future.
+            Some(fence) if self.is_permitted_append(&request) => {
                 Either::Right(Either::Left(self.reach(gateway, fence, request)))
             }
             Some(fence) => {
                 Either::Right(Either::Right(Box::pin(self.call_within(gateway, fence, request))))
             }
+        }
+    }
+
+    #[inline(always)]
+    fn is_permitted_append(&self, request: &Request) -> bool {
+        match request.what {
+            What::Do(Command::Append(_) | Command::AppendBatch(_)) => true,
+            What::Do(Command::AppendWith(_)) => self.has(Scope::Append),
+            What::Do(_) | What::See(_) => false,
         }
     }
 
@@ -303,6 +307,11 @@ impl Caller {
             What::See(Query::Context(_))
             | What::Do(Command::Context(_) | Command::NumberedContext(_)) => {
                 contexts_need_key().into()
+            }
+            What::Do(Command::AppendWith(ref append))
+                if let Err(problem) = self.may_send(append) =>
+            {
+                problem.refusal().into()
             }
             What::Do(ref command)
                 if self.role == Role::ConfinedAgent && command.makes_session() =>

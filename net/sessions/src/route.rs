@@ -46,7 +46,9 @@ pub enum Access {
     Create,
     /// A token that may read them.
     Read,
-    /// A token that may append.
+    /// A token that may append outside runs. Some forms of the request need `Append`.
+    Post,
+    /// A token that may append in every way, write runs and close sessions.
     Append,
     /// A token that may delete sessions.
     Delete,
@@ -113,6 +115,7 @@ impl<O> Route<O> {
         let scope = match self.access {
             Access::Create => Scope::Create,
             Access::Read => Scope::Read,
+            Access::Post => Scope::Post,
             Access::Append => Scope::Append,
             Access::Delete => Scope::Delete,
             Access::Stop => Scope::Stop,

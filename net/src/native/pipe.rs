@@ -160,6 +160,8 @@ pub(super) async fn append(
     format: Format,
     request: Request,
 ) -> Handled {
+    // Its first command would be refused too, but only after a part of the body has arrived.
+    client.caller.may_append(&session)?;
     body::is_plain(request.headers())?;
     let params = input::query(&request)?;
     let (options, created_at) = (Options::read(&params)?, session::created_at(&params)?);

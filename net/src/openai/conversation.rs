@@ -74,7 +74,7 @@ pub(super) async fn create(
     let events = match &input_fields.items[..] {
         [] => None,
         items => {
-            client.caller.may(Scope::Append, Some(&conversation.session))?;
+            client.caller.may(Scope::Post, Some(&conversation.session))?;
             Some(conversation.events(ITEM, items, &item::new_refs()?)?)
         }
     };

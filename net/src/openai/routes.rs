@@ -22,7 +22,7 @@ sessions::routes! {
     DeleteConversation DELETE "/openai/v1/conversations/{id}" Delete SessionDelete
         "Delete a conversation's session";
     ListItems GET "/openai/v1/conversations/{id}/items" Read SessionRead "List items";
-    AppendItems POST "/openai/v1/conversations/{id}/items" Append SessionAppend "Append items";
+    AppendItems POST "/openai/v1/conversations/{id}/items" Post SessionAppend "Append items";
     ReadItem GET "/openai/v1/conversations/{id}/items/{item}" Read SessionRead "Read an item";
     DeleteItem DELETE "/openai/v1/conversations/{id}/items/{item}" Delete ItemDelete
         "Delete an item, and redact its event";

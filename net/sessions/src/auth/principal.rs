@@ -104,7 +104,7 @@ impl Signer {
         let lacks = |scope: &Scope| {
             grant.scopes.iter().any(|name| **name == *scope.name()) && !caller.has(*scope)
         };
-        if !caller.scopes.contains(&Scope::Issue)
+        if !caller.has(Scope::Issue)
             && let Some(scope) = Scope::ALL.iter().find(|scope| lacks(scope))
         {
             let cause = format!("giving {} needs it, or auth:issue", scope.name());

@@ -4,6 +4,8 @@
 //! | operation | who |
 //! | --- | --- |
 //! | on one session | the scope, and a token that reaches the session |
+//! | append an event or a batch | `session:post` |
+//! | append in a run, with `close` or an epoch, as an upload or to a stream | `session:append` |
 //! | list, follow changes | the scope; no confined agent |
 //! | create | `session:create`; no confined agent |
 //! | create for an `owner` | `session:create`; a service |
@@ -17,6 +19,7 @@ use model::claims::Scope;
 use model::config::FASTPACA_API_KEY;
 use model::error::{Code, Refusal};
 use model::ids::SessionId;
+use model::run::{AppendWith, Appends};
 
 use super::{Caller, Source};
 
@@ -30,6 +33,24 @@ pub(super) enum Role {
     Agent,
     /// An agent whose token this server signed, or any agent if the issuer's reach is `own`.
     ConfinedAgent,
+}
+
+/// The scopes of a token, and those that they imply. Each is a bit, since every append tests them.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ScopeSet(u8);
+
+impl ScopeSet {
+    pub(super) fn of(given: &[Scope]) -> ScopeSet {
+        let implied: &[Scope] =
+            if given.contains(&Scope::Append) { &[Scope::Post, Scope::Stop] } else { &[] };
+        ScopeSet(given.iter().chain(implied).fold(0, |bits, scope| bits | ScopeSet::bit(*scope)))
+    }
+
+    #[inline]
+    fn bit(scope: Scope) -> u8 {
+        const { assert!(Scope::ALL.len() <= u8::BITS as usize) };
+        1 << scope as u8
+    }
 }
 
 impl Caller {
@@ -50,6 +71,30 @@ impl Caller {
         self.refusals.check(&self.token, scope.name().as_bytes())?;
         self.refusals.note(&self.token, scope.name().as_bytes());
         Err(code.into())
+    }
+
+    /// Checks that the caller may append in the ways that `session:post` does not cover.
+    ///
+    /// # Errors
+    /// As for [`Caller::may`].
+    pub fn may_append(&self, session: &SessionId) -> Result<(), Problem> {
+        let cause = "`run`, `close`, `producer_epoch` and streamed bodies need session:append";
+        self.may(Scope::Append, Some(session)).map_err(|problem| match problem.code() {
+            Code::ForbiddenScope => Problem::because(Code::ForbiddenScope, cause),
+            _ => problem,
+        })
+    }
+
+    /// Checks that the caller may send such a command.
+    ///
+    /// # Errors
+    /// As for [`Caller::may`].
+    pub(super) fn may_send(&self, append: &AppendWith) -> Result<(), Problem> {
+        match &append.events {
+            // A reader of a stream postpones its expiry with an empty append.
+            Appends::Stream(stream) if stream.messages.is_empty() && !append.closes => Ok(()),
+            events => self.may_append(events.session()),
+        }
     }
 
     /// Checks that the caller may create a session with this id.
@@ -139,10 +184,10 @@ impl Caller {
         self.role == Role::Service || self.has(Scope::Delete)
     }
 
-    /// Whether the token has a scope. A token that may append to a session may also stop its runs.
+    /// Whether the token has a scope, or one that implies it.
+    #[inline]
     pub fn has(&self, scope: Scope) -> bool {
-        self.scopes.contains(&scope)
-            || (scope == Scope::Stop && self.scopes.contains(&Scope::Append))
+        self.scopes.0 & ScopeSet::bit(scope) != 0
     }
 }
 

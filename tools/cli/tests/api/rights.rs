@@ -6,6 +6,7 @@ mod headers;
 mod origins;
 mod owner_filter;
 mod owners;
+mod posting;
 mod reach;
 mod revocation;
 mod texts;
@@ -173,8 +174,13 @@ impl Deployment {
     /// A token of the kind that the first cells of a row describe. Each is new, so that none
     /// reaches the limit on refused requests.
     fn token(&self, kind: &[&str], session: &str) -> String {
-        let [signer, principal, names, delete, ..] = kind else { panic!("a row is short") };
-        let scopes = if *delete == "yes" { &SCOPES[..] } else { &SCOPES[..3] };
+        let scopes = if kind[3] == "yes" { &SCOPES[..] } else { &SCOPES[..3] };
+        self.token_with(kind, scopes, session)
+    }
+
+    /// The same with other scopes.
+    fn token_with(&self, kind: &[&str], scopes: &[&str], session: &str) -> String {
+        let [signer, principal, names, ..] = kind else { panic!("a row is short") };
         let named = (*names == "yes").then_some(session);
         if *signer == "ops-old" {
             return self.revoked(str::to_owned);
