@@ -15,3 +15,4 @@ mod ready;
 mod released_names;
 mod run_command;
 mod shutdown;
+mod token_file;

@@ -1,5 +1,5 @@
-//! Pipes bytes into a session as they come, in one request. If the connection breaks, all of them
-//! are sent again: the session skips what it has.
+//! Pipes bytes into a session as they come, in one request. If the connection breaks or the token
+//! expires, all of them are sent again: the session skips what it has.
 
 mod content;
 mod retries;
@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use net::ClientStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
+use ureq::http::HeaderValue;
 
 use crate::base::failure::Failure;
-use crate::client::remote::{Server, ServerReply, escape, read_response, send_head};
+use crate::client::remote::{Server, ServerReply, authorization, escape, read_response, send_head};
 
 pub(crate) use content::{Content, Format};
 pub(crate) use retries::Retries;
@@ -67,6 +68,8 @@ struct Upload<'a> {
     content: Content,
     /// The open request. Every write to it has succeeded, so its body has no hole.
     attempt: Option<Attempt>,
+    /// The token of the latest request.
+    authorization: Option<HeaderValue>,
     retries: Retries,
     /// All bytes so far.
     sent: Vec<u8>,
@@ -102,6 +105,7 @@ impl Pipe<'_> {
             pipe: self,
             content: Content::new(self.format),
             attempt: None,
+            authorization: None,
             retries: Retries::default(),
             sent: Vec::new(),
             sent_at: Instant::now(),
@@ -218,6 +222,7 @@ impl Upload<'_> {
     /// Begins a request with all bytes so far.
     fn connect(&mut self) -> Result<Attempt, Stop> {
         loop {
+            self.authorization = authorization()?;
             let outcome = match self.open() {
                 Ok(mut stream) => match write_chunk(&mut stream, &self.sent) {
                     Ok(()) => return Ok(Attempt { stream, caught_up_at: Instant::now() }),
@@ -238,7 +243,8 @@ impl Upload<'_> {
         };
         let content = self.format().content_type();
         let headers = format!("content-type: {content}\r\ntransfer-encoding: chunked\r\n");
-        let stream = send_head(server, &format!("POST {target}{kind} HTTP/1.1\r\n{headers}"))?;
+        let start = format!("POST {target}{kind} HTTP/1.1\r\n{headers}");
+        let stream = send_head(server, &start, self.authorization.as_ref())?;
         stream.socket().set_write_timeout(Some(*write_timeout))?;
         Ok(stream)
     }
@@ -256,7 +262,7 @@ impl Upload<'_> {
             // If this fails, the answer may be there already.
             let _ = stream.write_all(b"0\r\n\r\n").and_then(|()| stream.flush());
             match read_response(stream) {
-                Ok(reply) if !reply.is_transient() => return Ok(reply),
+                Ok(reply) if self.is_final(&reply) => return Ok(reply),
                 outcome => self.back_off(outcome)?,
             }
         }
@@ -265,13 +271,19 @@ impl Upload<'_> {
     /// Pauses before the next attempt, unless this outcome of the last one ends the upload.
     fn back_off(&mut self, outcome: io::Result<ServerReply>) -> Result<(), Stop> {
         let cause = match outcome {
-            Ok(reply) if !reply.is_transient() => return Err(Stop::Response(reply)),
+            Ok(reply) if self.is_final(&reply) => return Err(Stop::Response(reply)),
             Ok(reply) => reply.refusal(),
             Err(error) => format!("the server cannot be reached: {error}"),
         };
         let pause = self.retries.next_pause().ok_or_else(|| Failure::failed(cause))?;
         thread::sleep(pause);
         Ok(())
+    }
+
+    /// Whether a response ends the upload. A refused token does not if its file has another one.
+    fn is_final(&self, reply: &ServerReply) -> bool {
+        let has_new_token = || authorization().is_ok_and(|token| token != self.authorization);
+        if reply.status == 401 { !has_new_token() } else { !reply.is_transient() }
     }
 }
 

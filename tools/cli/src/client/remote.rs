@@ -4,18 +4,19 @@ mod append;
 mod connection;
 mod payloads;
 mod proxy;
+mod token;
 
 use std::convert::Infallible;
 use std::time::Duration;
 use std::{env, io};
 
 use clap::Args;
-use model::config::{TOKEN, URL};
+use model::config::URL;
 use model::error::{Code, Fatal};
 use model::ids::Micros;
 use model::json::too_deep;
 use model::json::{Json, JsonBuf};
-use model::limits::JSON_DEPTH_MAX;
+use model::limits::{CLIENT_ANSWER_BYTES, JSON_DEPTH_MAX};
 use net::ClientTls;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
@@ -29,6 +30,7 @@ use crate::base::{output, tls};
 
 pub(crate) use append::Append;
 pub(crate) use connection::{into_io, reach_server, read_response, send_head};
+pub(crate) use token::{authorization, bearer};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The server sends a ping every half minute; after twice that and a bit it is gone.
@@ -38,10 +40,11 @@ const URL_DEFAULT: &str = "http://127.0.0.1:4000";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Server {
-    /// The server's address, `http://` or `https://`. The token in `STARCITE_TOKEN` is sent with
-    /// each request. The server's certificate must be signed by an authority that the system
-    /// trusts, or one in `STARCITE_CA_FILE`. Remote servers are reached through
-    /// the proxy in `http_proxy`, `https_proxy` or `all_proxy`, except for those in `no_proxy`.
+    /// The server's address, `http://` or `https://`. Each request has the present token of the
+    /// file `STARCITE_TOKEN_FILE`, or else `STARCITE_TOKEN`. The server's certificate must be
+    /// signed by an authority that the system trusts, or one in `STARCITE_CA_FILE`. Remote servers
+    /// are reached through the proxy in `http_proxy`, `https_proxy` or `all_proxy`, except for
+    /// those in `no_proxy`.
     #[arg(long, env = URL.name, hide_env_values = true, default_value = URL_DEFAULT, value_name = "URL", value_parser = url)]
     url: String,
 }
@@ -118,26 +121,13 @@ impl Server {
     }
 }
 
-/// The value of the `authorization` header. The token comes from the environment, since other users
-/// of the machine can read arguments.
-///
-/// # Errors
-/// If the token is not a valid header value.
-pub(crate) fn authorization() -> Result<Option<HeaderValue>, Failure> {
-    let Some(token) = env::var_os(TOKEN.name).filter(|token| !token.is_empty()) else {
-        return Ok(None);
-    };
-    let token = [b"Bearer ", token.as_encoded_bytes().trim_ascii()].concat();
-    let mut value = HeaderValue::from_bytes(&token).map_err(|_| {
-        Failure::new(Fatal::Configuration, format!("{} is not a token", TOKEN.name))
-    })?;
-    value.set_sensitive(true);
-    Ok(Some(value))
-}
-
 /// Escapes a part of a path or a query value.
 pub(crate) fn escape(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+pub(crate) fn unclear(error: impl std::fmt::Display) -> Failure {
+    Failure::failed(format!("cannot read what the server sent: {error}"))
 }
 
 #[derive(Debug)]
@@ -193,9 +183,8 @@ impl ServerReply {
         let text = |name| body.member(name).as_str();
         let code = text("error").unwrap_or("no reason given".into());
         let message = text("message").map(|message| format!(": {message}")).unwrap_or_default();
-        let advice = match (self.status, authorization()) {
-            (401, Ok(None)) => format!("; set {} to a token, as from `starcite token`", TOKEN.name),
-            (401, _) => format!("; check the token in {}", TOKEN.name),
+        let advice = match self.status {
+            401 => format!("; {}", token::advice()),
             _ => String::new(),
         };
         format!("the server refused with status {}, {code}{message}{advice}", self.status)
@@ -207,6 +196,7 @@ impl ServerReply {
 pub(crate) struct Client {
     url: String,
     agent: Agent,
+    /// The header that replaces the token.
     authorization: Option<HeaderValue>,
 }
 
@@ -222,7 +212,9 @@ impl Client {
             .proxy(server.proxy()?)
             .build();
         let agent = tls::agent(config, server.tls()?);
-        Ok(Client { url: server.url.clone(), agent, authorization: authorization()? })
+        // A command must fail for this before it takes the error for a lost response.
+        authorization()?;
+        Ok(Client { url: server.url.clone(), agent, authorization: None })
     }
 
     /// Sends this `authorization` header instead of the token.
@@ -231,17 +223,17 @@ impl Client {
     }
 
     pub(crate) fn get(&self, url: &str) -> Result<ServerReply, Failure> {
-        self.reply(self.signed(self.agent.get(url)).call())
+        self.reply(self.signed(self.agent.get(url))?.call())
     }
 
     /// Sends a JSON body.
     pub(crate) fn post(&self, url: &str, body: &str) -> Result<ServerReply, Failure> {
         let request = self.agent.post(url).header(CONTENT_TYPE, "application/json");
-        self.reply(self.signed(request).send(body))
+        self.reply(self.signed(request)?.send(body))
     }
 
     pub(crate) fn delete(&self, url: &str) -> Result<ServerReply, Failure> {
-        self.reply(self.signed(self.agent.delete(url)).call())
+        self.reply(self.signed(self.agent.delete(url))?.call())
     }
 
     /// Requests a stream of server-sent events, after the event with the id `last`. It may last for
@@ -254,21 +246,24 @@ impl Client {
         if let Some(id) = last {
             request = request.header("last-event-id", id);
         }
-        self.signed(request).call().map_err(ureq::Error::into_io)
+        self.signed(request).map_err(into_io)?.call().map_err(ureq::Error::into_io)
     }
 
     fn reply(&self, sent: Result<Response<Body>, ureq::Error>) -> Result<ServerReply, Failure> {
         let failure = |error| Failure::failed(format!("no response from {}: {error}", self.url));
         let mut response = sent.map_err(failure)?;
-        let text = response.body_mut().read_to_string().map_err(failure)?;
+        // A page of events can exceed the library's own limit.
+        let body = response.body_mut().with_config().limit(CLIENT_ANSWER_BYTES as u64);
+        let text = body.lossy_utf8(true).read_to_string().map_err(failure)?;
         Ok(ServerReply { status: response.status().as_u16(), text })
     }
 
-    fn signed<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
-        match &self.authorization {
+    fn signed<B>(&self, request: RequestBuilder<B>) -> Result<RequestBuilder<B>, Failure> {
+        let value = self.authorization.clone().map_or_else(authorization, |it| Ok(Some(it)))?;
+        Ok(match value {
             Some(value) => request.header(AUTHORIZATION, value),
             None => request,
-        }
+        })
     }
 }
 

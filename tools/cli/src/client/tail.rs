@@ -24,7 +24,7 @@ use ureq::http::StatusCode;
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::client::remote::{
-    Client, SILENCE, Server, ServerReply, authorization, escape, into_io, reach_server,
+    Client, SILENCE, Server, ServerReply, authorization, escape, into_io, reach_server, unclear,
 };
 
 pub(crate) use stream::{Block, EventStream, Unopened};
@@ -37,6 +37,8 @@ const GAP: u16 = 4009;
 /// The close codes after which no event follows.
 const CLOSED: u16 = 1000;
 const DELETED: u16 = 4004;
+/// The server's last event in a stream whose token has expired.
+const TOKEN_EXPIRED: &str = "token_expired";
 /// The most events in one frame.
 const BATCH: u32 = 256;
 /// The most events in a page.
@@ -59,6 +61,9 @@ pub(crate) struct Tail {
     /// Print only events of these types, such as `message,tool.*`; `*` matches any suffix.
     #[arg(long, value_name = "TYPES")]
     types: Option<String>,
+    /// Omit events of these types, even if `--types` names them.
+    #[arg(long, value_name = "TYPES")]
+    exclude_types: Option<String>,
     /// Print consecutive stored events that differ only in one text as one event. PATH selects the
     /// text in the payload, such as `text` or `choices.0.delta.content`.
     #[arg(long, value_name = "PATH")]
@@ -66,6 +71,9 @@ pub(crate) struct Tail {
     /// Additional members of payloads that `--join` ignores when it compares events.
     #[arg(long, value_name = "NAMES", requires = "join")]
     join_ignore: Option<String>,
+    /// Let `--join` continue past events that are not printed.
+    #[arg(long, requires = "join")]
+    join_across: bool,
     /// Print only payloads, without the events around them.
     #[arg(long)]
     payload: bool,
@@ -166,6 +174,7 @@ impl Tail {
             match open_stream(&self.server, &url, last) {
                 Ok(mut stream) => loop {
                     match stream.next() {
+                        Ok(Some(block)) if block.id.is_none() && block.name == TOKEN_EXPIRED => {}
                         Ok(Some(block)) => {
                             block.data.map_or(Ok(()), |data| output::line(&data))?;
                             if block.id.is_some() {
@@ -226,8 +235,14 @@ impl Tail {
 
     /// What is shown of the session, as a query says it, with `&` before each parameter.
     fn view(&self) -> String {
-        let named =
-            [("types", &self.types), ("join", &self.join), ("join_ignore", &self.join_ignore)];
+        let join_across = self.join_across.then(|| "true".to_owned());
+        let named = [
+            ("types", &self.types),
+            ("exclude_types", &self.exclude_types),
+            ("join", &self.join),
+            ("join_ignore", &self.join_ignore),
+            ("join_across", &join_across),
+        ];
         let named = named.iter().filter_map(|(name, value)| {
             value.as_ref().map(|value| format!("&{name}={}", escape(value)))
         });
@@ -266,7 +281,7 @@ impl Tail {
             match page.previous_cursor {
                 Some(before) if missing == 0 => return Ok((before - 1, last.unwrap_or_default())),
                 None => return Ok((0, last.unwrap_or_default())),
-                // A page ends after a scan of 8 MiB, also with fewer events than are wanted.
+                // A page may end before it has all wanted events.
                 Some(before) => place = format!("?before={before}&limit={}", missing.min(PAGE)),
             }
         }
@@ -511,8 +526,4 @@ fn lost(error: io::Error) -> Ended {
         return Ended::Lost(format!("no data for {} s", SILENCE.as_secs()));
     }
     Ended::Lost(error.into_io().to_string())
-}
-
-fn unclear(error: impl std::fmt::Display) -> Failure {
-    Failure::failed(format!("cannot read what the server sent: {error}"))
 }

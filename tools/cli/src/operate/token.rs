@@ -29,7 +29,7 @@ pub(crate) struct Token {
     name: Option<String>,
     /// What the token allows, separated by commas; everything if omitted.
     #[arg(long, value_delimiter = ',', value_parser = Scope::ALL.map(Scope::name),
-          default_values = Scope::ALL.map(Scope::name), hide_default_value = true)]
+          default_values = default_scopes(), hide_default_value = true)]
     scopes: Vec<String>,
     /// The token's lifetime, such as `12h` or `1year`.
     #[arg(long, default_value = "90days", value_name = "DURATION", value_parser = seconds)]
@@ -117,4 +117,9 @@ fn seconds(text: &str) -> Result<u64, &'static str> {
     let seconds = humantime::parse_duration(text).ok().map(|duration| duration.as_secs());
     let seconds = seconds.filter(|seconds| (1..=BACKEND_TOKEN_SECONDS_MAX).contains(seconds));
     seconds.ok_or("it must be a duration from 1s to 10years, such as 12h or 90days")
+}
+
+/// All scopes but `session:post`, which `session:append` implies and a node of 0.7.0 rejects.
+fn default_scopes() -> impl Iterator<Item = &'static str> {
+    Scope::ALL.into_iter().filter(|scope| *scope != Scope::Post).map(Scope::name)
 }

@@ -7,13 +7,12 @@ use model::config::FASTPACA_API_KEY;
 use model::error::{Code, Fatal};
 use serde::Deserialize;
 use serde_json::json;
-use ureq::http::HeaderValue;
 
 use super::Target;
 use super::search::{Metadata, has_all, texts};
 use crate::base::failure::Failure;
 use crate::client::list::unclear;
-use crate::client::remote::{Client, Server, ServerReply};
+use crate::client::remote::{Client, Server, ServerReply, bearer};
 
 const APIS: [&str; 2] = ["contexts", "conversations"];
 
@@ -43,10 +42,8 @@ impl Contexts<'_> {
         let Some(key) = env::var_os(name).filter(|key| !key.is_empty()) else {
             return Ok(Contexts { client, server });
         };
-        let header = [b"Bearer ", key.as_encoded_bytes().trim_ascii()].concat();
-        let mut header = HeaderValue::from_bytes(&header)
-            .map_err(|_| Failure::new(Fatal::Configuration, format!("{name} is not a key")))?;
-        header.set_sensitive(true);
+        let header = bearer(key.as_encoded_bytes())
+            .ok_or_else(|| Failure::new(Fatal::Configuration, format!("{name} is not a key")))?;
         Ok(Contexts { client: client.with_authorization(header), server })
     }
 

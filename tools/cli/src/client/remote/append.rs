@@ -291,8 +291,8 @@ impl Writer<'_> {
         let mut may_be_written = false;
         for attempt in 1.. {
             let failure = match self.client.post(&self.url, body) {
-                // The server checks `expected_seq` first, so an earlier attempt that succeeded may
-                // have caused the conflict.
+                // A node of 0.7.0 recognizes no retry with `expected_seq`, so an earlier attempt
+                // that succeeded may have caused the conflict.
                 Ok(reply) if may_be_written && reply.is(Code::ExpectedSeqConflict) => {
                     let why = format!("{}; {MAY_BE_WRITTEN}", reply.refusal());
                     return Err(Stopped { why, may_be_written });

@@ -5,17 +5,22 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 
 use net::ClientStream;
+use ureq::http::HeaderValue;
 use ureq::http::uri::Authority;
 
 use super::proxy::pass_on;
-use super::{Server, ServerReply, TIMEOUT, authorization};
+use super::{Server, ServerReply, TIMEOUT};
 use crate::base::failure::Failure;
 
 /// Begins a request on a new connection. `start` has the request line and the caller's headers.
-pub(crate) fn send_head(server: &Server, start: &str) -> io::Result<ClientStream> {
+pub(crate) fn send_head(
+    server: &Server,
+    start: &str,
+    authorization: Option<&HeaderValue>,
+) -> io::Result<ClientStream> {
     let host = server.authority().map_err(into_io)?;
     let mut head = format!("{start}host: {host}\r\nconnection: close\r\n").into_bytes();
-    if let Some(value) = authorization().map_err(into_io)? {
+    if let Some(value) = authorization {
         head.extend([b"authorization: ", value.as_bytes(), b"\r\n"].concat());
     }
     head.extend_from_slice(b"\r\n");
