@@ -27,7 +27,7 @@ pub(crate) struct Delete {
     #[arg(required_unless_present_any = ["owner", "metadata", "from"], value_name = "SESSION")]
     sessions: Vec<String>,
     /// Delete all sessions of this owner, including hidden sessions. Forks of other owners are kept
-    /// and named.
+    /// and named. Its events in other owners' sessions are kept too: see `redact --actor`.
     #[arg(long, value_name = "TYPE:ID", value_parser = owner, conflicts_with_all = ["sessions", "metadata", "from"])]
     owner: Option<Creators>,
     /// The owner's tenant. Needed only if the server has no authentication, and several tenants
@@ -114,6 +114,12 @@ impl Delete {
             ));
         }
         deleted.into_iter().try_for_each(|target| self.name_keepers(&client, target))?;
+        if let Some(Creators { kind, id, .. }) = &self.owner {
+            output::note(&format!(
+                "what {kind}:{id} wrote in other owners' sessions remains; \
+                 `starcite redact SESSION --actor {kind}:{id}` erases it"
+            ));
+        }
         searched.map_err(|failure| {
             Failure::failed(format!("contexts and conversations were not searched: {failure}"))
         })?;

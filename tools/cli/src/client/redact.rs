@@ -1,6 +1,10 @@
 //! `starcite redact`: erases the content of some events.
 
-use clap::{Args, value_parser};
+mod actor;
+mod selection;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{ArgGroup, Args, value_parser};
 use model::error::Code;
 use model::json::{Json, merge};
 use serde::{Deserialize, Serialize};
@@ -10,17 +14,23 @@ use crate::base::failure::Failure;
 use crate::base::output;
 use crate::client::delete::read;
 use crate::client::remote::{Client, Server, ServerReply, escape};
+use actor::Erasure;
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("events").args(["from", "actor"]))]
 pub(crate) struct Redact {
     /// The session's id.
-    #[arg(required_unless_present = "file", requires = "from")]
+    #[arg(required_unless_present = "file", requires = "events")]
     session: Option<String>,
     /// The seq of the first event.
     #[arg(value_parser = value_parser!(u64).range(1..))]
     from: Option<u64>,
     /// The seq of the last event; only the first event is redacted if omitted.
     to: Option<u64>,
+    /// Redact all events of this actor, such as `user:bob`, and the messages that `useChat` has
+    /// stored or copied for it. Other writers' quotations remain.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new(), conflicts_with = "file")]
+    actor: Option<String>,
     /// Whether the forks that have the events lose them too. The default is `true`; with `--file`,
     /// each receipt decides.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
@@ -86,16 +96,28 @@ fn is_archive(keeper: &str) -> bool {
     id.is_some_and(|id| id.len() == 16 && u64::from_str_radix(id, 16).is_ok())
 }
 
+fn print_receipt(id: &str, receipt: &str) -> Result<(), Failure> {
+    output::line(receipt)?;
+    let kept_by = Json::parse(receipt).unwrap_or_default().member("kept_by");
+    if !kept_by.is_null() {
+        output::note(&format!("redacted text of {id} is kept by: {kept_by}"));
+    }
+    Ok(())
+}
+
 impl Redact {
     /// Prints a receipt for each session.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.server)?;
+        if let Some((id, actor)) = self.session.as_deref().zip(self.actor.as_deref()) {
+            return Erasure::new(&self, &client, actor).run(id);
+        }
         let Some((id, from)) = self.session.as_deref().zip(self.from) else {
             let file = self.file.as_deref().expect("the parser requires a session or a file");
             return self.repeat_all(&client, &read(file, "a receipt of redactions")?);
         };
         let range = Range { from, to: self.to.unwrap_or(from) };
-        let has_forks = self.forks.unwrap_or(true);
+        let has_forks = self.has_forks();
         let reply = self.redact(&client, id, &format!("forks={has_forks}"), range)?;
         let reply = reply.success()?;
         let receipt = Json::parse(&reply).unwrap_or_default();
@@ -103,12 +125,11 @@ impl Redact {
         if has_forks && receipt.is_object() {
             line = merge(&line, &json!({"in_forks": range}).to_string(), &[]);
         }
-        output::line(&line)?;
-        let kept_by = receipt.member("kept_by");
-        if !kept_by.is_null() {
-            output::note(&format!("redacted text of {id} is kept by: {kept_by}"));
-        }
-        Ok(())
+        print_receipt(id, &line)
+    }
+
+    fn has_forks(&self) -> bool {
+        self.forks.unwrap_or(true)
     }
 
     fn repeat_all(&self, client: &Client, receipts: &[Receipt]) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! Erasure and its receipts.
 
+mod actors;
 mod contexts;
 mod in_archive;
 mod owners;

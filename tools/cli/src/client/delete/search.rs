@@ -41,7 +41,7 @@ impl Search<'_> {
         tenant: Option<&str>,
     ) -> Result<Vec<Target>, Failure> {
         let name = format!("{}:{}", owner.kind, owner.id);
-        // A server of 0.3.0 ignores the filter, and lists everybody's sessions.
+        // A deletion is final, so it does not rely on the server's filter alone.
         let is_owned = |row: &Row| {
             let Owner { tenant_id, kind, id } = &row.creator_principal;
             **kind == *owner.kind && **id == *owner.id && tenant.is_none_or(|it| it == tenant_id)
