@@ -36,6 +36,8 @@ list --order recent --limit 20
 list --owner user:ann --metadata project=blue --json
 delete chat
 delete --owner user:ann --yes
+redact chat 7 12
+redact chat --actor user:bob
 status --watch
 token --tenant acme --name backend --expires-in 1year
 ops drain
@@ -43,6 +45,7 @@ ops members wait 30min
 backup --keep 1 /var/lib/starcite-backup
 export /var/lib/starcite.before
 import sessions.jsonl
+archive cat --since 2026-01-31T00:00:00Z --types message
 archive verify
 archive restore --all
 deletions /var/lib/starcite.before

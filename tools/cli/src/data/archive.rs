@@ -3,6 +3,7 @@
 
 pub(crate) mod messages;
 mod parts;
+mod period;
 mod repack;
 mod restore;
 mod takeover;
@@ -40,13 +41,17 @@ enum Action {
     Status,
     /// List the sessions, one JSON object a line.
     Ls,
-    /// Print the events of a session, one JSON object a line.
+    /// Print the events of a session, or those of all sessions from a period, one JSON object a
+    /// line.
     Cat {
         /// The session's id.
-        session: String,
+        #[arg(required_unless_present = "since")]
+        session: Option<String>,
         /// If two clusters have used the id, print the session that was created at this time.
-        #[arg(long, value_name = "TIME")]
+        #[arg(long, value_name = "TIME", conflicts_with = "since")]
         created_at: Option<Micros>,
+        #[command(flatten)]
+        period: period::Period,
     },
     /// Read every event and record, and report damage, gaps and all that `restore` would refuse.
     Verify(verify::Verify),
@@ -124,7 +129,11 @@ impl Archive {
         match self.action {
             Action::Status => status(&browser, &settings),
             Action::Ls => sessions(&browser, list),
-            Action::Cat { session, created_at } => {
+            Action::Cat { session: None, period, .. } => {
+                require_archive(&browser, &settings)?;
+                period.run(&browser)
+            }
+            Action::Cat { session: Some(session), created_at, .. } => {
                 let session = SessionId::new(session).ok_or_else(|| {
                     Failure::new(Fatal::Configuration, "the session's id is empty")
                 })?;

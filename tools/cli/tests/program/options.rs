@@ -21,6 +21,12 @@ serve --check --disk-max-size 1x              | --disk-max-size | MB, GB
 delete --owner ann                            | --owner        | `user:ID`, `agent:ID`
 delete --owner user:a --metadata a=b          | --owner        | --metadata
 delete s --tenant acme                        | --tenant       | SESSION
+redact s                                      | FROM           | --actor
+redact s 1 --actor user:bob                   | FROM           | --actor
+redact s --actor=                             | --actor        | value
+archive cat --until 2026-01-31T00:00:00Z      | required       | SESSION
+archive cat s --since 2026-01-31T00:00:00Z    | --since        | SESSION
+archive cat --since yesterday                 | --since        | 2026-01-31T12:00:00Z
 token                                         | --tenant       | --name
 token --tenant= --name b                      | --tenant       | 1 to 255 bytes
 token --tenant a --name b --scopes read       | --scopes       | session:create, session:read
