@@ -226,7 +226,8 @@ fn a_batch_is_appended_whole_or_not_at_all() {
     assert_eq!(made.status, 201, "{made:?}");
     assert_eq!(made.json()["events"][1]["seq"], 2);
     assert_eq!(made.json()["events"][0]["deduped"], false);
-    let stale = client.ask("POST", "/v1/sessions/s/append", &batch);
+    let stale = format!(r#"{{"expected_seq":0,"events":[{},{}]}}"#, event(3), event(4));
+    let stale = client.ask("POST", "/v1/sessions/s/append", &stale);
     assert_eq!(stale.refusal(), (409, "expected_seq_conflict".to_owned()));
     let again = format!(r#"{{"events":[{},{}]}}"#, event(1), event(2));
     let again = client.ask("POST", "/v1/sessions/s/append", &again).json();
