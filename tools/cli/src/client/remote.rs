@@ -16,7 +16,7 @@ use model::error::{Code, Fatal};
 use model::ids::Micros;
 use model::json::too_deep;
 use model::json::{Json, JsonBuf};
-use model::limits::{CLIENT_ANSWER_BYTES, JSON_DEPTH_MAX};
+use model::limits::JSON_DEPTH_MAX;
 use net::ClientTls;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
@@ -252,9 +252,7 @@ impl Client {
     fn reply(&self, sent: Result<Response<Body>, ureq::Error>) -> Result<ServerReply, Failure> {
         let failure = |error| Failure::failed(format!("no response from {}: {error}", self.url));
         let mut response = sent.map_err(failure)?;
-        // A page of events can exceed the library's own limit.
-        let body = response.body_mut().with_config().limit(CLIENT_ANSWER_BYTES as u64);
-        let text = body.lossy_utf8(true).read_to_string().map_err(failure)?;
+        let text = response.body_mut().read_to_string().map_err(failure)?;
         Ok(ServerReply { status: response.status().as_u16(), text })
     }
 

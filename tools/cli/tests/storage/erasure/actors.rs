@@ -84,7 +84,7 @@ fn an_actor_leaves_a_session_its_forks_and_all_files() {
 #[test]
 fn a_fork_loses_an_actor_and_names_its_source() {
     let server = Server::start_with(&[]);
-    // The first page has these two, and exceeds what an HTTP library reads by default.
+    // No page has room for both.
     create(&server, "source", None, &[event("ann", &"a".repeat(7_000_000))]);
     server.api().append("source", &event("bob", &"b".repeat(7_000_000))).expect(201);
     create(&server, "fork", Some("source"), &[event("bob", ADDRESS)]);
