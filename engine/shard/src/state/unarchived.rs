@@ -47,6 +47,9 @@ pub(crate) struct Archiving {
     /// Waiting sessions of the led groups that stay in memory, and how many more there are.
     resident_max: u64,
     surplus: u64,
+    /// What the last step of a repeated scan has added to a full backlog. These stay until the next
+    /// step, or sessions that the archive never takes would keep all others from the archiver.
+    just_found: BTreeSet<Slot>,
 }
 
 /// The first scan visits all sessions twice, some each turn: first to find since when the archive
@@ -190,6 +193,10 @@ impl Machine {
         let Some(mut look) = known.first_look.take_if(|look| !waits(look)) else { return Ok(true) };
         let slots = self.next_to_scan(&mut look, archive, source, records);
         let known = self.archiving.as_mut().expect("it was just set");
+        if let Ok(slots) = &slots {
+            let are_surplus = look.is_repeated && is_full;
+            known.just_found = slots.iter().copied().filter(|_| are_surplus).collect();
+        }
         let mut unfiled = Vec::new();
         for slot in slots.iter().flatten() {
             let (id, session) = (self.sessions.id(*slot), self.sessions.get(*slot));
@@ -252,7 +259,8 @@ impl Machine {
     pub(crate) fn waits_for_archiver(&self, slot: Slot) -> bool {
         let session = self.sessions.get(slot);
         self.archiving.as_ref().filter(|known| known.has(slot, session)).is_some_and(|known| {
-            !session.is_filed_unarchived || (known.surplus == 0 && known.leads(session.group))
+            let has_place = known.surplus == 0 || known.just_found.contains(&slot);
+            !session.is_filed_unarchived || (has_place && known.leads(session.group))
         })
     }
 
@@ -465,6 +473,7 @@ impl Archiving {
             uncounted: Some(Key::default()),
             resident_max: u64::MAX,
             surplus: 0,
+            just_found: BTreeSet::new(),
         }
     }
 
@@ -546,6 +555,7 @@ impl Archiving {
     /// Forgets a session that has ended.
     pub(crate) fn forget(&mut self, slot: Slot, session: &Session) {
         self.backlog(session.group).remove(slot);
+        self.just_found.remove(&slot);
     }
 
     fn backlog(&mut self, group: GroupId) -> &mut Backlog {

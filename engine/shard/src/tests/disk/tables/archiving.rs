@@ -179,6 +179,25 @@ fn a_leaders_backlog_waits_on_disk_and_is_counted() {
     assert_eq!(backlog(&mut world.restart_from_checkpoint(), ARCHIVE), (0, 0));
 }
 
+#[test]
+fn sessions_that_the_archive_never_takes_keep_no_other_from_the_archiver() {
+    const CHATS: usize = 600;
+    let mut world = with_chats(CHATS);
+    world.options.session_cache_bytes = Some(3_000);
+    let mut world = world.restart_from_checkpoint();
+    let mut offered = BTreeSet::new();
+    for second in 0..200 {
+        let page = lacking(&mut world, ARCHIVE);
+        // The first scan may offer sessions before they leave memory.
+        if second >= 20 {
+            offered.extend(page);
+        }
+        world.pass(SECOND);
+        world.rest();
+    }
+    assert_eq!(offered.len(), CHATS);
+}
+
 /// A disk with all its reads in flight. It counts the requests for pages.
 struct BusyDisk(usize);
 
