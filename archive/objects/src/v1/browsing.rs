@@ -54,9 +54,12 @@ impl<B: Bucket> Browse for V1Layout<B> {
             starts = listing::starts(&self.bucket, &folder).await?;
         }
         let (Some(first), Some(last)) = (starts.first(), starts.last()) else { return Ok(None) };
-        let first = reading::object(&self.bucket, &folder, *first).await?;
-        let last = reading::object(&self.bucket, &folder, *last).await?;
-        Ok(first.first().zip(last.last()).map(|(first, last)| (first.seq, last.seq)))
+        let mut lines = reading::object(&self.bucket, &folder, *first).await?;
+        let first_seq = lines.first().map(|line| line.seq);
+        if last != first {
+            lines = reading::object(&self.bucket, &folder, *last).await?;
+        }
+        Ok(first_seq.zip(lines.last().map(|line| line.seq)))
     }
 }
 
