@@ -98,7 +98,22 @@ impl Answer {
     }
 
     fn check(&self, server: &Server) {
-        assert_eq!(parse(&self.repeat(server)), parse(&self.body), "{}", self.target);
+        let mut before = parse(&self.body);
+        // The first releases do not show the time of a session's last event.
+        if before.get("creator_principal").is_some()
+            && before.get("last_event_at").is_none()
+            && let Some(last) = server.api().events(before["id"].as_str().expect("an id")).pop()
+        {
+            before["last_event_at"] = last["inserted_at"].clone();
+        }
+        // Nor do their pages name the page before. Every recorded page is the first.
+        if self.target.ends_with("/events")
+            && self.status == 200
+            && before.get("previous_cursor").is_none()
+        {
+            before["previous_cursor"] = Value::Null;
+        }
+        assert_eq!(parse(&self.repeat(server)), before, "{}", self.target);
     }
 }
 

@@ -33,6 +33,12 @@ fn both_are_complete_and_usable(version: &str, reads: usize) {
     repeat_chats(&server);
 }
 
+/// Only this export has no digests.
+#[test]
+fn a_backup_and_an_export_of_the_second_release_are_complete_and_usable() {
+    both_are_complete_and_usable("0.1.0-second", 11);
+}
+
 #[test]
 fn a_backup_and_an_export_of_the_third_release_are_complete_and_usable() {
     both_are_complete_and_usable("0.2.0", 37);
@@ -51,6 +57,11 @@ fn a_backup_and_an_export_of_the_fifth_release_are_complete_and_usable() {
 #[test]
 fn a_backup_and_an_export_of_the_sixth_release_are_complete_and_usable() {
     both_are_complete_and_usable("0.5.0", 41);
+}
+
+#[test]
+fn a_backup_and_an_export_of_the_seventh_release_are_complete_and_usable() {
+    both_are_complete_and_usable("0.6.0", 41);
 }
 
 #[test]
