@@ -262,6 +262,8 @@ fn a_tail_prints_the_requested_events() {
     assert_eq!(seqs(&tail(&["--types", "token", "--cursor", "2", "--limit", "1"])), [3]);
     assert!(tail(&["--types", "none"]).is_empty());
     assert_eq!(seqs(&tail(&["--join", "text"])), [1, 4, 5, 6, 7]);
+    let across = ["--exclude-types", "tool.*,message", "--join", "text", "--join-across"];
+    assert_eq!(tail(&[&across[..], &["--payload"]].concat()), [r#"{"text":"abcd"}"#]);
     assert_eq!(
         tail(&["--join", "text", "--payload", "--last", "4"]),
         ["abc", "f", "!", "d"].map(|text| json!({"text": text}).to_string())
@@ -328,7 +330,8 @@ fn proxy(name: String, server: SocketAddr) -> (String, Arc<AtomicUsize>) {
             let mut head = String::new();
             let mut lines = BufReader::new(client.try_clone().expect("a descriptor is free"));
             while !head.ends_with("\r\n\r\n") {
-                lines.read_line(&mut head).expect("the client asks");
+                let bytes = lines.read_line(&mut head).expect("the client asks");
+                assert_ne!(bytes, 0, "the head is complete");
             }
             if head.starts_with(&format!("CONNECT {name} ")) {
                 count.fetch_add(1, Ordering::Relaxed);
