@@ -7,13 +7,15 @@ use sessions::openapi::{
 };
 
 use super::routes::{ROUTES, details};
-use crate::native;
 
-pub(crate) fn document() -> Value {
+/// An erasure returns the same receipt as that of a session, whose schema is `deletion`.
+pub(crate) fn document(deletion: Value) -> Value {
     let mut paths = Named::new();
     add_paths(&mut paths, ROUTES, details);
     let about = ("Starcite: contexts and conversations", "Logs of messages for models.");
-    openapi::document(about, &["/"], paths, schemas())
+    let mut schemas = schemas();
+    schemas.insert("Deletion".to_owned(), deletion);
+    openapi::document(about, &["/"], paths, schemas)
 }
 
 fn schemas() -> Named {
@@ -116,7 +118,5 @@ fn schemas() -> Named {
         }
     };
     schemas["Part"]["additionalProperties"] = true.into();
-    // An erasure returns the same receipt as that of a session.
-    schemas.insert("Deletion".to_owned(), native::openapi::schemas::all()["Deletion"].clone());
     schemas
 }

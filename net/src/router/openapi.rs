@@ -15,7 +15,7 @@ pub(crate) fn description(operation: Operation) -> Option<Bytes> {
     static DOCUMENTS: [OnceLock<Bytes>; ROUTES.len()] = [const { OnceLock::new() }; ROUTES.len()];
     let build = match operation {
         Operation::Description => document,
-        Operation::ContextsDescription => contexts::openapi::document,
+        Operation::ContextsDescription => contexts_document,
         Operation::OpenAiDescription => openai::openapi::document,
         Operation::StreamsDescription => streams::openapi::document,
         Operation::SubscriptionsDescription => subscriptions::openapi::document,
@@ -35,4 +35,8 @@ fn document() -> Value {
     });
     let about = ("Starcite", "Sessions: ordered, append-only logs of events.");
     openapi::document(about, &["/"], paths, native::openapi::schemas::all())
+}
+
+fn contexts_document() -> Value {
+    contexts::openapi::document(native::openapi::schemas::all()["Deletion"].clone())
 }
