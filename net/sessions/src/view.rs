@@ -138,7 +138,9 @@ impl View {
 
     /// The payloads of runs.
     pub fn of_runs(self, runs: Runs) -> View {
-        View { is_payload: true, runs: Some(runs), ..self }
+        // Only hidden events separate one run's answer from the next.
+        let joins_across = self.joins_across && runs != Runs::All;
+        View { is_payload: true, runs: Some(runs), joins_across, ..self }
     }
 
     /// Whether some events may be hidden. Readers skip every filter unless this says so, so a new

@@ -277,7 +277,9 @@ impl Tail {
             if let (None, Some(event)) = (last, page.events.last()) {
                 last = number(event.text(), "seq")?;
             }
-            missing = missing.saturating_sub(page.events.len());
+            // A short page may end within a joined event, which the next page then counts.
+            let may_be_cut = self.join.is_some() && page.events.len() < missing.min(PAGE);
+            missing = missing.saturating_sub(page.events.len().saturating_sub(may_be_cut.into()));
             match page.previous_cursor {
                 Some(before) if missing == 0 => return Ok((before - 1, last.unwrap_or_default())),
                 None => return Ok((0, last.unwrap_or_default())),

@@ -36,6 +36,23 @@ fn answer(api: &Api, session: &str, query: &str) -> Option<String> {
 }
 
 #[test]
+fn the_answers_of_two_runs_are_never_joined() {
+    let server = Server::shared();
+    let api = server.api();
+    let id = api.session("two-answers");
+    for text in ["a", "b"] {
+        let run = begin(&api, &id, &json!({}));
+        write(&api, &id, &run, "token", text);
+        end(&api, &id, &run, &Value::Null);
+    }
+
+    let query = "since=0&join=text&join_across=true";
+    let stream = api.get(&format!("/v1/sessions/{id}/runs/current/stream?{query}")).text();
+    let data: Vec<&str> = stream.lines().filter_map(|line| line.strip_prefix("data: ")).collect();
+    assert_eq!(data, [r#"{"text":"a"}"#, r#"{"text":"b"}"#]);
+}
+
+#[test]
 fn no_client_can_write_the_servers_events() {
     let server = Server::shared();
     let api = server.api();
