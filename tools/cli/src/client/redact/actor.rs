@@ -169,6 +169,10 @@ impl<'a> Erasure<'a> {
     /// list. Only a receipt names them, and only while they show a redacted event.
     fn add_keepers(&self, family: &mut Vec<Member<'a>>) -> Result<(), Failure> {
         let root = &family[0];
+        // A repeated command could not find these without the probed message.
+        for range in newest_first(&root.selection.probe_dependents) {
+            self.redact(&root.row, range, "false")?.success()?;
+        }
         let receipt: Receipt = parse(match root.selection.probe {
             Some(seq) => self.redact(&root.row, (seq, seq), "false")?,
             None => self.receipt(&root.row)?,
@@ -287,7 +291,8 @@ impl<'a> Erasure<'a> {
 fn fits(receipt: &Receipt, selection: &Selection<'_>) -> bool {
     let mut all: Ranges = receipt.ranges.iter().map(|it| (Seq(it.from), Seq(it.to))).collect();
     let probe = selection.probe.map(|seq| (seq, seq));
-    probe.into_iter().chain(newest_first(&selection.ranges)).all(|(from, to)| {
+    let probed = newest_first(&selection.probe_dependents).chain(probe);
+    probed.chain(newest_first(&selection.ranges)).all(|(from, to)| {
         all.add(from, to);
         all.len() <= REDACTED_RANGES_MAX
     })

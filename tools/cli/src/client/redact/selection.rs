@@ -24,13 +24,18 @@ pub(super) struct Selection<'a> {
     /// The last event that it has taken.
     pub(super) cursor: Seq,
     pub(super) ranges: Ranges,
-    /// The first selected event that is not needed to find others.
+    /// The first selected event that is no partial message.
     pub(super) probe: Option<Seq>,
+    /// The id of that event's message, and the later events that may be found only through it.
+    probe_id: Option<String>,
+    pub(super) probe_dependents: Ranges,
     /// How many of the actor's events were written in the fork, and stay.
     pub(super) kept_count: u64,
     /// The ids of the messages that the actor has begun, and of those that others have.
     own_ids: HashSet<String>,
     other_ids: HashSet<String>,
+    /// The id and time of each version that the actor has written. Only a copy has the same.
+    own_versions: HashSet<(String, String)>,
     /// The newest message, if it is selected.
     newest_message: Option<Message>,
 }
@@ -39,6 +44,7 @@ pub(super) struct Selection<'a> {
 struct Message {
     seq: Seq,
     is_partial: bool,
+    has_probe_id: bool,
 }
 
 impl<'a> Selection<'a> {
@@ -49,17 +55,24 @@ impl<'a> Selection<'a> {
             cursor: Seq(0),
             ranges: Ranges::EMPTY,
             probe: None,
+            probe_id: None,
+            probe_dependents: Ranges::EMPTY,
             kept_count: 0,
             own_ids: HashSet::new(),
             other_ids: HashSet::new(),
+            own_versions: HashSet::new(),
             newest_message: None,
         }
     }
 
     /// The selection for a fork that has this session's events up to `seq`.
     pub(super) fn of_fork(&self, seq: Seq) -> Selection<'a> {
-        let (inherited_seq, own_ids) = (self.inherited_seq.min(seq), self.own_ids.clone());
-        Selection { inherited_seq, own_ids, ..Selection::new(self.actor) }
+        Selection {
+            inherited_seq: self.inherited_seq.min(seq),
+            own_ids: self.own_ids.clone(),
+            own_versions: self.own_versions.clone(),
+            ..Selection::new(self.actor)
+        }
     }
 
     pub(super) fn add(&mut self, seq: Seq, event: &JsonObject<'_>) {
@@ -71,7 +84,10 @@ impl<'a> Selection<'a> {
         let is_own = is_of_actor && is_inherited;
 
         let is_selected = match &*kind {
-            MESSAGE => self.add_message(seq, payload, is_own),
+            MESSAGE => {
+                let time = payload.get("time").unwrap_or_else(|| member("inserted_at"));
+                self.add_message(seq, payload, time, is_own)
+            }
             METADATA => is_own || id_of(payload).is_some_and(|id| self.own_ids.contains(&id)),
             kind if CHUNKS.contains(&kind) => is_own || self.newest_message.is_some(),
             _ => is_own,
@@ -80,9 +96,7 @@ impl<'a> Selection<'a> {
         self.cursor = seq;
         if is_selected {
             self.ranges.add(seq, seq);
-            if !self.newest_message.is_some_and(|it| it.seq == seq && it.is_partial) {
-                self.probe.get_or_insert(seq);
-            }
+            self.add_to_probe(seq, &kind, payload);
         } else if is_of_actor {
             self.kept_count += 1;
         }
@@ -94,18 +108,48 @@ impl<'a> Selection<'a> {
             || self.newest_message.is_some_and(|it| it.is_partial && it.seq > run_seq)
     }
 
+    /// Takes a selected event.
+    fn add_to_probe(&mut self, seq: Seq, kind: &str, payload: Json<'_>) {
+        let id = match kind {
+            MESSAGE => id_of(payload.member("message")),
+            METADATA => id_of(payload),
+            _ => None,
+        };
+        let is_partial = self.newest_message.is_some_and(|it| it.seq == seq && it.is_partial);
+        if self.probe.is_none() && !is_partial {
+            self.probe = Some(seq);
+            self.probe_id = id.clone().filter(|_| kind == MESSAGE);
+        }
+
+        let has_probe_id = id.is_some() && id == self.probe_id;
+        if let Some(message) = self.newest_message.as_mut().filter(|it| it.seq == seq) {
+            message.has_probe_id = has_probe_id;
+        }
+        let is_chunk_of_probe =
+            CHUNKS.contains(&kind) && self.newest_message.is_some_and(|it| it.has_probe_id);
+        if self.probe != Some(seq) && (has_probe_id || is_chunk_of_probe) {
+            self.probe_dependents.add(seq, seq);
+        }
+    }
+
     /// Returns whether the message is selected. All versions and copies of a message have its id.
-    fn add_message(&mut self, seq: Seq, payload: Json<'_>, is_own: bool) -> bool {
+    fn add_message(&mut self, seq: Seq, payload: Json<'_>, time: Json<'_>, is_own: bool) -> bool {
         let id = id_of(payload.member("message"));
-        let is_selected = is_own || id.as_ref().is_some_and(|id| self.own_ids.contains(id));
+        let mut is_selected = is_own;
         if let Some(id) = id {
+            let version = (id.clone(), time.to_string());
+            is_selected |= self.own_ids.contains(&id) || self.own_versions.contains(&version);
+            if is_own {
+                self.own_versions.insert(version);
+            }
             // An actor who copies or edits another person's message does not become its owner.
             let is_begun = is_own && !self.other_ids.contains(&id);
             if is_begun { &mut self.own_ids } else { &mut self.other_ids }.insert(id);
         }
 
         let is_partial = payload.member("partial").as_bool() == Some(true);
-        self.newest_message = is_selected.then_some(Message { seq, is_partial });
+        self.newest_message =
+            is_selected.then_some(Message { seq, is_partial, has_probe_id: false });
         is_selected
     }
 }

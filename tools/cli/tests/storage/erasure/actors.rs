@@ -92,6 +92,56 @@ fn a_fork_loses_an_actor_and_names_its_source() {
     assert_eq!(["source", "fork"].map(|id| texts(&server, id).len()), [2, 1]);
 }
 
+fn chat_message(id: &str, author: &str, text: &str) -> Value {
+    let payload = json!({"position": 0, "author": author, "message": {"id": id, "text": text}});
+    json!({"type": "ai.message", "payload": payload})
+}
+
+#[test]
+fn a_fork_loses_its_copy_of_an_edit_of_another_persons_message() {
+    let server = Server::start_with(&[]);
+    let edit = chat_message("question", "user:bob", ADDRESS);
+    create(&server, "chat", None, &[chat_message("question", "user:ann", "hers"), edit.clone()]);
+    let mut copy = edit;
+    copy["payload"]["time"] = server.api().events("chat")[1]["inserted_at"].clone();
+    create(&server, "fork", Some("chat"), &[copy]);
+
+    redact_bob(&server, "chat", &[]).says(0, "");
+    let events = Value::from(server.api().events("fork")).to_string();
+    assert!(events.contains("hers") && !events.contains(ADDRESS), "{events}");
+}
+
+#[test]
+fn a_repeated_command_finds_the_updates_of_a_message_that_it_has_redacted() {
+    let server = Server::start_with(&OWN_TOKENS);
+    let backend = backend_token(&server, "app");
+    let post = |path: &str, body: Value| {
+        server.api().call(&with(&backend, Request::post(path).json(&body)))
+    };
+    let update = json!({"type": "ai.metadata", "payload": {"id": "question", "note": ADDRESS}});
+    post("/v1/sessions", json!({"id": "chat"})).expect(201);
+    for (key, mut event) in [("1", chat_message("question", "user:bob", "")), ("2", update)] {
+        event["idempotency_key"] = key.into();
+        post("/v1/sessions/chat/append", event).expect(201);
+    }
+    post("/v1/sessions", json!({"id": "fork", "fork": {"session": "chat"}})).expect(201);
+    let grant = json!({
+        "principal": {"tenant_id": "acme", "type": "user", "id": "ann"}, "session_ids": ["chat"],
+        "scopes": ["session:read", "session:delete"],
+    });
+    let issued = post("/v1/auth/issue", grant).expect(200);
+
+    // This token does not reach the fork, so the command fails after its first redactions.
+    let words = [&["redact", "chat"], &BOB[..]].concat();
+    command(&server, issued["token"].as_str().unwrap(), &words).says(1, "forbidden");
+    command(&server, &backend, &words).says(0, "");
+    for id in ["chat", "fork"] {
+        let read = Request::get(&format!("/v1/sessions/{id}/events"));
+        let page = server.api().call(&with(&backend, read)).expect(200).to_string();
+        assert!(!page.contains(ADDRESS), "{page}");
+    }
+}
+
 #[test]
 fn nothing_is_redacted_if_the_ranges_exceed_the_limit() {
     let server = Server::start_with(&[]);
