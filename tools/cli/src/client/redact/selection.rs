@@ -86,7 +86,7 @@ impl<'a> Selection<'a> {
         let is_selected = match &*kind {
             MESSAGE => {
                 let time = payload.get("time").unwrap_or_else(|| member("inserted_at"));
-                self.add_message(seq, payload, time, is_own)
+                self.add_message(seq, payload, is_of_actor.then_some(time))
             }
             METADATA => is_own || id_of(payload).is_some_and(|id| self.own_ids.contains(&id)),
             kind if CHUNKS.contains(&kind) => is_own || self.newest_message.is_some(),
@@ -133,14 +133,18 @@ impl<'a> Selection<'a> {
     }
 
     /// Returns whether the message is selected. All versions and copies of a message have its id.
-    fn add_message(&mut self, seq: Seq, payload: Json<'_>, time: Json<'_>, is_own: bool) -> bool {
-        let id = id_of(payload.member("message"));
+    /// `own_time` is the time of a version that the actor has written.
+    fn add_message(&mut self, seq: Seq, payload: Json<'_>, own_time: Option<Json<'_>>) -> bool {
+        let is_own = own_time.is_some() && seq <= self.inherited_seq;
         let mut is_selected = is_own;
-        if let Some(id) = id {
-            let version = (id.clone(), time.to_string());
-            is_selected |= self.own_ids.contains(&id) || self.own_versions.contains(&version);
-            if is_own {
-                self.own_versions.insert(version);
+        if let Some(id) = id_of(payload.member("message")) {
+            is_selected |= self.own_ids.contains(&id);
+            if let Some(time) = own_time {
+                let version = (id.clone(), time.to_string());
+                is_selected |= self.own_versions.contains(&version);
+                if is_own {
+                    self.own_versions.insert(version);
+                }
             }
             // An actor who copies or edits another person's message does not become its owner.
             let is_begun = is_own && !self.other_ids.contains(&id);
