@@ -52,8 +52,8 @@ cargo xtask check       format, clippy, tidy and the libraries' tests, while you
 cargo xtask ci          format, clippy, tidy and all tests that are not ignored; installs nothing
 cargo xtask full        the ignored tests: slow ones, browsers, clients,
                         PostgreSQL, S3, drills, upgrades and sabotage; --install lets it install
-                        system packages, --old BINARY names the released server, and --no-sabotage
-                        leaves out the search for deliberate bugs
+                        system packages, --old BINARY names the released server, and --short
+                        leaves out sabotage and some long tests
                         All three take --seed N, --jobs N, and parts of the names of tests.
 cargo xtask ci --fast   format, clippy, tidy
 cargo xtask tidy        the code rules only

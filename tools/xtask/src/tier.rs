@@ -14,6 +14,18 @@ const SEED: u64 = 1;
 const SEED_VARIABLES: [&str; 3] = ["IT_SEED", "DRILL_SEED", "PROPTEST_RNG_SEED"];
 
 const NEEDS_RELEASE: &str = "needs the last release";
+/// The tests that `--short` leaves out, as filters of nextest. Those of the product repeat another
+/// test in a further configuration.
+const LONG_TESTS: [&str; 8] = [
+    "(package(starcite-bench) - test(/_the_checks_of_the_client$/))",
+    "test(/^storage::io_paths::black_box_tests_/)",
+    "test(/_cancellation_on_the_newest_python$/)",
+    "test(/^upgrades_then_archive::/)",
+    "(binary(slow) & test(/::s3$|^storage::(evicting|archive_faults)::v1::/))",
+    "test(/^storage::disasters::all_nodes_with_backups_and_/)",
+    "test(/_far_behind_recovers_after_deletions_/)",
+    "test(/^ecosystem::openapi::clients::in_java$/)",
+];
 /// How many tests `full` lists with their times.
 const SLOWEST_TESTS: usize = 20;
 
@@ -32,8 +44,9 @@ pub(crate) struct Plan<'a> {
     seed: u64,
     jobs: Option<NonZeroUsize>,
     may_install: bool,
-    /// Whether to search for the deliberate bugs, which takes a second build of the simulator.
-    has_sabotage: bool,
+    /// Whether to leave out [`LONG_TESTS`], and the search for deliberate bugs, which takes a
+    /// second build of the simulator.
+    is_short: bool,
     /// The released server, if it need not be built.
     old: Option<PathBuf>,
 }
@@ -60,7 +73,7 @@ impl<'a> Plan<'a> {
             seed: SEED,
             jobs: None,
             may_install: false,
-            has_sabotage: true,
+            is_short: false,
             old,
         };
         let mut words = words.into_iter();
@@ -71,7 +84,7 @@ impl<'a> Plan<'a> {
                 "--seed" => plan.seed = value().parse().map_err(no_number)?,
                 "--jobs" => plan.jobs = Some(value().parse().map_err(no_number)?),
                 "--install" if tier == Tier::Full => plan.may_install = true,
-                "--no-sabotage" if tier == Tier::Full => plan.has_sabotage = false,
+                "--short" if tier == Tier::Full => plan.is_short = true,
                 _ if word.starts_with('-') => return Err(format!("unknown flag `{word}`")),
                 _ => plan.names.push(word),
             }
@@ -96,10 +109,8 @@ impl<'a> Plan<'a> {
         let mut command =
             times::measure(&mut stages, "build", || nextest::command(root, self.may_install))?;
         let mut all = selection::list(root, &test_all())?;
-        if self.has_sabotage {
+        if !self.is_short {
             all.push(sabotage::NAME.to_owned());
-        } else {
-            println!("left out: {}, as --no-sabotage says", sabotage::NAME);
         }
         let named = selection::named(all, &self.names)?.into_iter();
         let (searches, tests): (Vec<_>, Vec<_>) = named.partition(|it| it == sabotage::NAME);
@@ -113,7 +124,17 @@ impl<'a> Plan<'a> {
         }
         command.envs(old.iter().map(|old| ("DRILL_OLD_BINARY", old)));
         if self.names.is_empty() {
-            command.args(["--run-ignored=only", "--filterset", &runnable(&files, old.as_deref())]);
+            let mut filter = runnable(&files, old.as_deref());
+            if self.is_short {
+                let long = LONG_TESTS.join(" - ");
+                println!(
+                    "left out, as --short says: {}, {}",
+                    sabotage::NAME,
+                    LONG_TESTS.join(", ")
+                );
+                filter += &format!(" - {long}");
+            }
+            command.args(["--run-ignored=only", "--filterset", &filter]);
         } else {
             command.arg("--run-ignored=all");
         }

@@ -8,8 +8,8 @@ use crate::{root, tree};
 #[test]
 fn a_tier_refuses_flags_that_it_lacks() {
     assert!(Plan::parse(Tier::Full, &["--install", "--seed", "7", "--jobs", "2", "tail"]).is_ok());
-    assert!(Plan::parse(Tier::Full, &["--no-sabotage"]).is_ok());
-    assert!(Plan::parse(Tier::Ci, &["--no-sabotage"]).is_err());
+    assert!(Plan::parse(Tier::Full, &["--short"]).is_ok());
+    assert!(Plan::parse(Tier::Ci, &["--short"]).is_err());
     for wrong in [&["--install"][..], &["--seed"], &["--jobs", "0"], &["--old", "/bin/sh"]] {
         assert!(Plan::parse(Tier::Ci, wrong).is_err(), "{wrong:?}");
     }
