@@ -16,12 +16,15 @@ const SEED_VARIABLES: [&str; 3] = ["IT_SEED", "DRILL_SEED", "PROPTEST_RNG_SEED"]
 const NEEDS_RELEASE: &str = "needs the last release";
 /// The tests that `--short` leaves out, as filters of nextest. Those of the product repeat another
 /// test in a further configuration.
-const LONG_TESTS: [&str; 8] = [
+const LONG_TESTS: [&str; 11] = [
     "(package(starcite-bench) - test(/_the_checks_of_the_client$/))",
     "test(/^storage::io_paths::black_box_tests_/)",
     "test(/_cancellation_on_the_newest_python$/)",
     "test(/^upgrades_then_archive::/)",
     "(binary(slow) & test(/::s3$|^storage::(evicting|archive_faults)::v1::/))",
+    "test(/^storage::layouts::reconciling::.*::postgres$/)",
+    "test(/::very_large_events$/)",
+    "test(/^kills::killed_nodes_with_many_cores_/)",
     "test(/^storage::disasters::all_nodes_with_backups_and_/)",
     "test(/_far_behind_recovers_after_deletions_/)",
     "test(/^ecosystem::openapi::clients::in_java$/)",
