@@ -63,7 +63,6 @@ pub struct Details {
     parameters: Vec<Value>,
     body: Option<Value>,
     has_members_in_query: bool,
-    undescribed_parameters: &'static [&'static str],
     unread_parameters: Vec<&'static str>,
     unread_members: &'static [&'static str],
     status: u16,
@@ -131,12 +130,6 @@ impl Details {
         let bytes = json!({"schema": with(string(), "format", "binary")});
         let content: Named = media.iter().map(|it| ((*it).to_owned(), bytes.clone())).collect();
         Details { body: Some(json!({"required": true, "content": content})), ..self }
-    }
-
-    /// Accepts parameters that change the type of the response. The document omits them, since a
-    /// client that is generated from it could not read that response.
-    pub fn undescribed_parameters(self, names: &'static [&'static str]) -> Details {
-        Details { undescribed_parameters: names, ..self }
     }
 
     /// Accepts parameters that other parties' clients add, and that ask for nothing.

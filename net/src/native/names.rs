@@ -23,6 +23,7 @@ pub(super) static DECLARED: LazyLock<Declared> = LazyLock::new(|| {
     Declared {
         routes: ROUTES.iter().map(|row| route(routes::details(row.operation))).collect(),
         stream: route(routes::stream::details()),
+        page: route(routes::pages::of_payloads()),
         socket: route(Details::empty(101).parameters(socket_parameters())),
         event: object("EventInput"),
         batch: object("EventBatch"),
@@ -34,6 +35,8 @@ pub(super) struct Declared {
     routes: Vec<RouteNames>,
     /// Of an append whose body is a stream.
     stream: RouteNames,
+    /// Of a page, with or without `view`.
+    page: RouteNames,
     /// Of a tail that is a WebSocket.
     socket: RouteNames,
     pub(super) event: Names,
@@ -59,6 +62,7 @@ pub(super) fn check(
     let headers = request.headers();
     let names = match operation {
         Operation::AppendEvents if pipe::format(headers).is_some() => &DECLARED.stream,
+        Operation::ReadEvents => &DECLARED.page,
         Operation::FollowSession if headers.contains_key(UPGRADE) && !sse::is_wanted(headers) => {
             &DECLARED.socket
         }

@@ -81,7 +81,7 @@ pub(crate) fn event_stream_parameters() -> Vec<Value> {
     parameters.map(for_events_alone).into()
 }
 
-fn view() -> Value {
+pub(crate) fn view() -> Value {
     let description = "`payload` puts each event's payload in place of the event";
     parameter("view", description, &one_of(&["payload"]))
 }

@@ -1,6 +1,7 @@
 //! The routes of the native API. A route is a row in the table, an arm in [`handle`] and an arm in
 //! [`details`], which declares its names; its handler is in a file beside this one.
 
+pub(crate) mod pages;
 pub(crate) mod stream;
 
 use http::body::EVENT_FORM_BYTES_MAX;
@@ -10,13 +11,12 @@ use http::{Handled, Request};
 use model::command::SetHidden;
 use model::ending::Close;
 use model::error::Code;
-use model::limits::{PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX};
-use sessions::openapi::{Details, count, from_to, parameter};
+use sessions::openapi::{Details, from_to, parameter};
 use sessions::{Client, Input, Route};
 
 use crate::native::openapi::{
-    after, deletion_parameters, event_stream_parameters, exclude_types, join, join_across,
-    join_ignore, last, last_event_id, life, list_parameters, run, socket_parameters, types,
+    deletion_parameters, event_stream_parameters, exclude_types, join, join_across, join_ignore,
+    last_event_id, life, list_parameters, run, socket_parameters, types,
 };
 use crate::native::{changes_stream, create, delete, events, pipe, runs, session, tail, token};
 use crate::operator::Operator;
@@ -179,33 +179,7 @@ pub(super) fn details(operation: Operation) -> Details {
                 Code::RunEnded,
             ])
         }
-        O::ReadEvents => Details::json("EventPage")
-            .parameters([
-                after(),
-                last(1, PAGE_LIMIT_MAX.into()),
-                seq("before", "The events just before this seq, in place of `cursor`", 1),
-                count("limit", "Events at most", 1, PAGE_LIMIT_MAX.into(), PAGE_LIMIT_DEFAULT),
-                types(),
-                join(),
-                life(),
-                join_ignore(),
-                parameter(
-                    "max_bytes",
-                    "Bytes of events at most, unless the page has only one",
-                    &from_to(1, u32::MAX.into()),
-                ),
-                exclude_types(),
-                join_across(),
-            ])
-            .undescribed_parameters(&["view"])
-            .errors(&[
-                Code::InvalidCursor,
-                Code::InvalidLimit,
-                Code::InvalidParameter,
-                Code::ResumeInvalidated,
-                Code::ArchiveReadUnavailable,
-                Code::EventGapDetected,
-            ]),
+        O::ReadEvents => pages::of_events(),
         O::FollowSession => Details::events()
             .also(101, UPGRADED)
             .parameters([socket_parameters(), event_stream_parameters()].concat())

@@ -7,7 +7,7 @@ use serde_json::Value;
 use sessions::openapi::{self, Details, Named, add_paths};
 
 use super::{Operation, ROUTES};
-use crate::native::routes::stream;
+use crate::native::routes::{pages, stream};
 use crate::{contexts, native, openai, operator, streams, subscriptions};
 
 /// The document that a route returns; `None` for other routes.
@@ -28,6 +28,7 @@ pub(crate) fn description(operation: Operation) -> Option<Bytes> {
 fn document() -> Value {
     let mut paths = Named::new();
     add_paths(&mut paths, native::routes::ROUTES, native::routes::described);
+    add_paths(&mut paths, pages::ROUTES, |_| Some(pages::of_payloads()));
     add_paths(&mut paths, stream::ROUTES, |_| Some(stream::details()));
     add_paths(&mut paths, operator::routes::ROUTES, operator::routes::details);
     add_paths(&mut paths, ROUTES, |operation| {

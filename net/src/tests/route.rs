@@ -82,6 +82,7 @@ fn each_document_has_exactly_the_routes_of_its_tables() {
     ];
     let main = [
         listed(native::routes::ROUTES, &[Operation::ChangeSessionByForm]),
+        listed(native::routes::pages::ROUTES, &[]),
         listed(native::routes::stream::ROUTES, &[]),
         listed(operator::routes::ROUTES, &[Page, PageFile, Demo, DemoFile]),
         listed(router::ROUTES, &[Own::Script, contexts, openai, streams, subscriptions]),

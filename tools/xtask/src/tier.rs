@@ -14,8 +14,8 @@ const SEED: u64 = 1;
 const SEED_VARIABLES: [&str; 3] = ["IT_SEED", "DRILL_SEED", "PROPTEST_RNG_SEED"];
 
 const NEEDS_RELEASE: &str = "needs the last release";
-/// The tests that `--short` leaves out, as filters of nextest. Those of the product repeat another
-/// test in a further configuration.
+/// The tests that `--short` leaves out, as filters of nextest. Those of the product are slow
+/// variants of other tests.
 const LONG_TESTS: [&str; 11] = [
     "(package(starcite-bench) - test(/_the_checks_of_the_client$/))",
     "test(/^storage::io_paths::black_box_tests_/)",

@@ -66,9 +66,6 @@ impl RouteNames {
             let name = parameter["name"].as_str().expect("a parameter has a name");
             query.insert(name, if has_keys { Content::Keys } else { Content::Any });
         }
-        for name in details.undescribed_parameters {
-            query.insert(name, Content::Any);
-        }
         for name in details.unread_parameters.iter().chain(&CREDENTIALS) {
             query.insert(name, Content::Unread);
         }

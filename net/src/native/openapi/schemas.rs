@@ -204,6 +204,12 @@ pub(crate) fn all() -> Named {
             "previous_cursor": or_null(integer(1)),
             "last_seq": seq,
         }
+        PayloadPage {
+            "events": list(&any_object()),
+            "next_cursor": or_null(integer(0)),
+            "previous_cursor": or_null(integer(1)),
+            "last_seq": seq,
+        }
 
         ActiveRun {
             "run": integer(1),

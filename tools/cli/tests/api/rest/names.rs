@@ -74,7 +74,7 @@ fn every_route_refuses_an_unknown_name_before_any_effect() {
             count += 1;
         }
     }
-    assert_eq!(count, 23, "the routes of the sessions API");
+    assert_eq!(count, 24, "the routes of the sessions API");
     assert_eq!(state(), before);
 }
 
