@@ -140,7 +140,7 @@ impl Driver {
             .await;
         }
         // A finished log write unblocks the requests that wait for it, so the turn starts at once.
-        if !self.inbox.completed() {
+        if !self.inbox.has_urgent_completion() {
             reactor::look();
             rt::yield_now().await;
             self.gather_arrived().await;

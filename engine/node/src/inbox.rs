@@ -299,9 +299,10 @@ impl Inbox {
         self.0.borrow().peers.capacity()
     }
 
-    /// Whether a completion of the disk waits.
-    pub(crate) fn completed(&self) -> bool {
-        !self.0.borrow().completions.is_empty()
+    /// Whether a completion waits whose turn should precede the core's other tasks. A read does not
+    /// count: a cached one completes at once, so a long series of them would never yield the core.
+    pub(crate) fn has_urgent_completion(&self) -> bool {
+        self.0.borrow().completions.iter().any(|it| !matches!(it, Completion::FileRead { .. }))
     }
 
     pub(crate) fn waiting(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Files of a node. A `disk` carries out a shard's file operations: the log through a writer of its
 //! own, everything else on the threads of `files`, some of it by `erase`, under the names that
-//! [`layout`] defines. A `reserve` keeps room for them. [`archive`] reads events that have left the
-//! disk.
+//! [`layout`] defines. A `reserve` keeps room for them. Clients' reads use the page cache,
+//! through [`cached_files`]. [`archive`] reads events that have left the disk.
 //!
 //! [`data_dir`] locks the directory, and [`manifest`] describes it. [`open`] reads a shard at the
 //! start, [`offline`] reads one without a server, a [`dry_run`] finds out whether a start would
@@ -12,6 +12,7 @@
 pub mod archive;
 pub mod archive_memory;
 pub mod backup;
+pub mod cached_files;
 pub mod data_dir;
 pub(crate) mod disk;
 pub mod dry_run;

@@ -7,9 +7,10 @@
 //! [`rt`] is the interface for tasks, `run_queue` runs the tasks of a core, and `timers` and the
 //! [`reactor`] wake them. `sockets` register with the reactor. A [`channel`] connects two cores.
 //! [`log_writer`] waits for the batches that [`log_io`] writes through a `ring` or a `log_thread`.
-//! [`direct`] writes other files, as fast as [`write_priority`] allows. The [`watchdog`] ends a
-//! process whose core hangs, and [`fatal`] one whose disk fails. [`allocator`] provides the memory.
-//! `stalls` names a task that holds its core for too long.
+//! [`direct`] writes other files, as fast as [`write_priority`] allows. A core reads them from
+//! the [`page_cache`]. The [`watchdog`] ends a process whose core hangs, and [`fatal`] one whose
+//! disk fails. [`allocator`] provides the memory. `stalls` names a task that holds its core for too
+//! long.
 
 pub mod allocator;
 pub mod channel;
@@ -21,6 +22,7 @@ mod locked_memory;
 pub mod log_io;
 mod log_thread;
 pub mod log_writer;
+pub mod page_cache;
 pub mod pinning;
 pub mod reactor;
 mod ring;

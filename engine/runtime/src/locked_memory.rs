@@ -32,10 +32,13 @@ pub(crate) fn raise_limit() -> u64 {
 
 /// What the kernel locks for queues of these sizes. Each takes whole pages.
 pub(crate) fn of_queues(queues_bytes: &[usize]) -> usize {
+    queues_bytes.iter().map(|bytes| bytes.next_multiple_of(page_bytes())).sum()
+}
+
+pub(crate) fn page_bytes() -> usize {
     // SAFETY: the call has no preconditions.
-    let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-    let page_bytes = usize::try_from(page_bytes).expect("a page has a size");
-    queues_bytes.iter().map(|bytes| bytes.next_multiple_of(page_bytes)).sum()
+    let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
+    usize::try_from(bytes).expect("a page has a size")
 }
 
 /// Releases a part of the process's reservation, for a ring that is created next.

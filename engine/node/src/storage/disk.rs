@@ -1,5 +1,5 @@
 //! The disk of one shard. Log writes go through a [`LogWriter`], everything else to the file
-//! threads of the core.
+//! threads of the core, except reads that the page cache can serve at once.
 //!
 //! A core without urgent work writes the log itself and blocks until the write is durable. A
 //! wake-up by the writer would take as long as the disk does, and most requests that arrive
@@ -37,6 +37,7 @@ use runtime::write_priority::WritePriority;
 use runtime::{LogError, LogIo, SyncStrategy};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
 use shard::effect::{BatchNumber, Completion, Disk, DiskOp, FileName, LogWrite, SegmentNumber};
 use shard::wal::end;
 
@@ -44,6 +45,7 @@ use crate::inbox::Inbox;
 use crate::settings::Settings;
 use crate::status::meters::LogMeters;
 use crate::storage::archive::{Archive, PendingCompletion};
+use crate::storage::cached_files::{CachedFiles, files_per_shard};
 use crate::storage::files::{Done, FileThreads, Job, Queue, Work, no_space, remove};
 use crate::storage::inline_sync::InlineSyncPolicy;
 use crate::storage::layout::ShardDir;
@@ -87,6 +89,7 @@ struct State {
     segment_priority: WritePriority,
     flush_priority: WritePriority,
     files: Rc<FileClient>,
+    cached: Arc<CachedFiles>,
     archive: Arc<dyn Archive>,
     /// Number of this shard's jobs that are not done yet.
     jobs: Cell<usize>,
@@ -123,6 +126,8 @@ impl ShardDisk {
         let end_file = log_end::open(&dir).unwrap_or_else(|error| {
             fatal(Fatal::LogWrite, &format!("cannot open {}: {error}", dir.log_end().display()))
         });
+        let files_limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let cached = CachedFiles::new(files_per_shard(files_limit, settings.placement.shards()));
         let disk = ShardDisk(Rc::new(State {
             shard,
             dir: Arc::new(dir),
@@ -143,6 +148,7 @@ impl ShardDisk {
             segment_priority: WritePriority::default(),
             flush_priority: WritePriority::default(),
             files,
+            cached: Arc::new(cached),
             archive,
             jobs: Cell::new(0),
             meters: LogMeters::new(shard),
@@ -349,7 +355,13 @@ impl Disk for ShardDisk {
             DiskOp::FilePublish { file } => Work::Publish { file },
             DiskOp::FileRemove { file } => Work::Remove { file },
             DiskOp::FileRead { read, file, offset, bytes } => {
-                Work::Read { read, file, offset, bytes }
+                // The shard does not say which reads are the scrub's, so all must reach the disk.
+                let may_use_cache = false;
+                if may_use_cache && let Some(buffer) = self.0.cached.try_read(file, offset, bytes) {
+                    let result = Ok(buffer);
+                    return self.0.inbox.completion(Completion::FileRead { read, result });
+                }
+                Work::Read { read, file, offset, bytes, may_use_cache }
             }
             // Not counted as jobs: a stopping node need not wait for them.
             DiskOp::ArchiveRead(request) => return self.deliver(self.0.archive.read(request)),
@@ -364,8 +376,8 @@ impl Disk for ShardDisk {
         if work.is_answered() {
             self.0.jobs.set(self.0.jobs.get() + 1);
         }
-        let job = Job { shard: self.0.shard, dir: Arc::clone(&self.0.dir), work };
-        self.0.files.submit(job);
+        let (dir, cached) = (Arc::clone(&self.0.dir), Arc::clone(&self.0.cached));
+        self.0.files.submit(Job { shard: self.0.shard, dir, cached, work });
     }
 }
 
@@ -477,8 +489,9 @@ impl FileClient {
                 self.writer.submit(job);
             }
             Work::Barrier(ref share) => {
-                let (dir, work) = (Arc::clone(&job.dir), Work::Barrier(Arc::clone(share)));
-                self.segments.submit(Job { shard: job.shard, dir, work });
+                let (dir, cached) = (Arc::clone(&job.dir), Arc::clone(&job.cached));
+                let work = Work::Barrier(Arc::clone(share));
+                self.segments.submit(Job { shard: job.shard, dir, cached, work });
                 self.writer.submit(job);
             }
             Work::Compress(_) => self.compressor.submit(job),

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 
 use model::limits::BLOCK_BYTES;
+use runtime::direct;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use shard::chunk::{Erasable, blocks_of};
@@ -39,6 +40,9 @@ fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<Erased> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Erased::default()),
         file => file?,
     };
+    // Only the disk shows what is left to erase. And a cached page that has gone bad must not be
+    // written back with its neighbours' bytes.
+    direct::drop_cached(&path)?;
     let Erasable { parts, is_directory_damaged, unknown_at, sessions } = find(&file, blocks)?;
     if is_directory_damaged {
         let file = path.display();

@@ -22,11 +22,12 @@ use model::aligned::AlignedBuffer;
 use model::error::Fatal;
 use model::ids::ShardId;
 use model::packed::Pack;
-use runtime::direct;
 use runtime::fatal::fatal;
 use runtime::write_priority::{PIECE_BYTES, WritePriority};
+use runtime::{direct, page_cache};
 use shard::effect::{Completion, EraseBlocks, FileName, NoSpace, ReadId, SegmentNumber};
 
+use crate::storage::cached_files::CachedFiles;
 use crate::storage::erase::erase;
 use crate::storage::layout::{ShardDir, sync_dir};
 use crate::storage::reserve;
@@ -48,6 +49,7 @@ const FREE_STEP_BYTES: u64 = 2 * 1024 * 1024;
 pub(crate) struct Job {
     pub(crate) shard: ShardId,
     pub(crate) dir: Arc<ShardDir>,
+    pub(crate) cached: Arc<CachedFiles>,
     pub(crate) work: Work,
 }
 
@@ -97,6 +99,7 @@ pub(crate) enum Work {
         file: FileName,
         offset: u64,
         bytes: usize,
+        may_use_cache: bool,
     },
     /// Overwrite blocks of sessions that were deleted or have left the node.
     Erase(Box<EraseBlocks>),
@@ -283,7 +286,7 @@ impl FileWorker {
     /// # Errors
     /// Any error except lack of space and a failed read, which the completion reports.
     pub(crate) fn run(&mut self, job: Job) -> io::Result<Option<Done>> {
-        let Job { shard, dir, work } = job;
+        let Job { shard, dir, cached, work } = job;
         if let Work::Barrier(share) = work {
             let done = Done { shard, completion: Completion::RemovalsDone, segment: None };
             return Ok(Arc::into_inner(share).map(|()| done));
@@ -319,14 +322,28 @@ impl FileWorker {
             Work::Write { file, offset, buffer, priority } => {
                 self.write((shard, file), &dir, offset, &priority, buffer)
             }
-            Work::Publish { file } => self.publish((shard, file), &dir),
-            Work::Read { read, file, offset, bytes } => {
-                let opened = direct::open_for_read(&dir.file(file));
-                let result = opened.and_then(|file| direct::read(&file, offset, bytes));
+            Work::Publish { file } => {
+                let published = self.publish((shard, file), &dir);
+                cached.close(file);
+                published
+            }
+            Work::Read { read, file, offset, bytes, may_use_cache } => {
+                let from_disk = || read_disk(&path, offset, bytes);
+                // The open file may be one that somebody else has removed or replaced.
+                let close = |_: &io::Error| cached.close(file);
+                let result = if may_use_cache {
+                    // The shard takes an error for damage, so only the disk may report one.
+                    let result = cached.read(file, &path, offset, bytes);
+                    result.inspect_err(close).or_else(|_| from_disk())
+                } else {
+                    from_disk().inspect_err(close)
+                };
                 Ok(Completion::FileRead { read, result: result.map_err(|e| e.to_string()) })
             }
             Work::Erase(blocks) => {
                 let erased = erase(&dir, &blocks);
+                // Even an erasure that fails may have replaced the file.
+                cached.close(blocks.file);
                 if let Err(error) = &erased {
                     tracing::error!(error = error.text, "cannot erase deleted events");
                 }
@@ -338,6 +355,7 @@ impl FileWorker {
             }
             Work::Remove { file } => {
                 let removed = self.remove((shard, file), &dir);
+                cached.close(file);
                 return removed.map(|()| None).map_err(failed);
             }
             Work::Barrier(_) | Work::Compress(_) => unreachable!("it has returned"),
@@ -523,6 +541,14 @@ impl FileWorker {
         remove(&dir.file(key.1))?;
         sync_dir(dir.path())
     }
+}
+
+/// Reads what the disk has under a name now. The cache loses its copy, which may differ: it would
+/// hide damage on the disk, or fail its checksum again and again.
+fn read_disk(path: &Path, offset: u64, bytes: usize) -> io::Result<AlignedBuffer> {
+    let file = direct::open_for_read(path)?;
+    page_cache::drop_part(&file, offset, bytes);
+    direct::read(&file, offset, bytes)
 }
 
 /// Gives a new segment its name, once the file is durable.

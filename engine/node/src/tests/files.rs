@@ -1,5 +1,7 @@
 //! The operations of the file threads, on a real file system and on a full one.
 
+mod cached;
+
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -13,12 +15,14 @@ use runtime::write_priority::WritePriority;
 use shard::effect::{Completion, EraseBlocks, FileName, NoSpace, ReadId, SegmentNumber};
 
 use super::TempDir;
+use crate::storage::cached_files::CachedFiles;
 use crate::storage::disk::probe;
 use crate::storage::files::{Done, FileWorker, Job, Work};
 use crate::storage::layout::ShardDir;
 
 const BLOCK: usize = 4096;
 const SEGMENT: u64 = 300 * 1024;
+const OPEN_FILES_MAX: u64 = 2;
 /// Passes the directory of a small file system to the test that is run again inside it.
 const SMALL_DIR: &str = "STARCITE_TEST_SMALL_DIR";
 
@@ -26,18 +30,24 @@ const SMALL_DIR: &str = "STARCITE_TEST_SMALL_DIR";
 struct Bench {
     hands: FileWorker,
     dir: Arc<ShardDir>,
+    cached: Arc<CachedFiles>,
 }
 
 impl Bench {
     fn new(data_dir: &Path, segment_bytes: u64) -> Bench {
         let dir = ShardDir::new(data_dir, ShardId(0));
         dir.create().unwrap();
-        Bench { hands: FileWorker::new(segment_bytes), dir: Arc::new(dir) }
+        let cached = Arc::new(CachedFiles::new(OPEN_FILES_MAX));
+        Bench { hands: FileWorker::new(segment_bytes), dir: Arc::new(dir), cached }
+    }
+
+    fn job(&self, work: Work) -> Job {
+        let (dir, cached) = (Arc::clone(&self.dir), Arc::clone(&self.cached));
+        Job { shard: ShardId(0), dir, cached, work }
     }
 
     fn run(&mut self, work: Work) -> Option<Done> {
-        let job = Job { shard: ShardId(0), dir: Arc::clone(&self.dir), work };
-        self.hands.run(job).map_err(|failure| format!("{failure:?}")).unwrap()
+        self.hands.run(self.job(work)).map_err(|failure| format!("{failure:?}")).unwrap()
     }
 
     fn done(&mut self, work: Work) -> Completion {
@@ -58,8 +68,12 @@ impl Bench {
     }
 
     fn read(&mut self, file: FileName, block: u64, blocks: usize) -> Result<Vec<u8>, String> {
-        let (read, offset) = (ReadId(5), block * BLOCK as u64);
-        match self.done(Work::Read { read, file, offset, bytes: blocks * BLOCK }) {
+        let (read, offset, bytes) = (ReadId(5), block * BLOCK as u64, blocks * BLOCK);
+        self.bytes_of(Work::Read { read, file, offset, bytes, may_use_cache: false })
+    }
+
+    fn bytes_of(&mut self, read: Work) -> Result<Vec<u8>, String> {
+        match self.done(read) {
             Completion::FileRead { read: ReadId(5), result } => {
                 result.map(|buffer| buffer.as_slice().to_vec())
             }
@@ -218,8 +232,7 @@ fn what_is_neither_room_nor_reading_is_a_failure() {
         },
         removal(1, false),
     ] {
-        let job = Job { shard: ShardId(0), dir: Arc::clone(&bench.dir), work };
-        assert!(bench.hands.run(job).is_err());
+        assert!(bench.hands.run(bench.job(work)).is_err());
     }
 }
 

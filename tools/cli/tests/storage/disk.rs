@@ -1,5 +1,7 @@
 //! A full disk, and a disk that corrupts data.
 
+mod page_cache;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::FileExt;
