@@ -1,8 +1,10 @@
 //! The program itself: its commands, settings, log, health checks, start and stop.
 
+mod append_batches;
 mod command_input;
 mod commands;
 mod config;
+mod import_batches;
 mod init;
 mod list;
 mod logging;

@@ -1,7 +1,7 @@
 //! Reads lines of text from standard input or a file. Errors include the position.
 
 use std::fmt;
-use std::io::{BufRead, Read};
+use std::io::{BufRead, BufReader, Read};
 
 use crate::base::failure::Failure;
 use crate::base::text;
@@ -13,6 +13,13 @@ pub(crate) struct TextLines<R> {
     bytes_max: u64,
     number: u64,
     line: Vec<u8>,
+}
+
+impl<R> TextLines<BufReader<R>> {
+    /// Whether the next line that is not blank has arrived whole.
+    pub(crate) fn has_buffered_line(&self) -> bool {
+        self.input.buffer().trim_ascii_start().contains(&b'\n')
+    }
 }
 
 impl<R: BufRead> TextLines<R> {

@@ -2,7 +2,6 @@
 
 mod append;
 mod connection;
-mod payloads;
 mod proxy;
 mod token;
 
@@ -138,12 +137,16 @@ pub(crate) struct ServerReply {
 }
 
 impl ServerReply {
+    fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+
     /// The body of a successful response.
     ///
     /// # Errors
     /// If the server refused the request.
     pub(crate) fn success(self) -> Result<String, Failure> {
-        if (200..300).contains(&self.status) {
+        if self.is_success() {
             return Ok(self.text);
         }
         Err(Failure::failed(self.refusal()))

@@ -7,6 +7,7 @@ mod cut_runs;
 mod marks;
 mod other_forms;
 mod parts;
+mod queue;
 mod sender;
 mod server_archive;
 mod split;
@@ -18,7 +19,6 @@ use std::fs::File;
 use std::hash::{Hash, Hasher};
 use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
 use clap::Args;
@@ -36,15 +36,13 @@ use chats::Form;
 pub(crate) use cut_runs::CutRuns;
 pub(crate) use marks::Marks;
 use parts::Parts;
+use queue::{Batches, Queue};
 pub(crate) use sender::{Sender, Sum};
 pub(crate) use server_archive::{Ownership, ServerArchive};
 pub(crate) use split::{Part, Splitter};
 pub(crate) use target::Target;
 use target::{Outcome, REQUESTS_MAX};
 use values::Values;
-
-/// Parts queued for each sender.
-const WAITING_PARTS: usize = 2;
 
 /// Restores the suspensions and revocations of an export, before any of its sessions.
 type Restrict<'a> = dyn Fn(Restrictions) -> Result<(), Failure> + 'a;
@@ -78,11 +76,11 @@ impl Import {
             target.restrict(&restrictions)
         };
         let (read, senders) = thread::scope(|scope| {
-            let (queues, senders): (Vec<SyncSender<Part>>, Vec<_>) = (0..REQUESTS_MAX)
+            let (queues, senders): (Vec<Queue>, Vec<_>) = (0..REQUESTS_MAX)
                 .map(|_| {
-                    let (queue, parts) = sync_channel(WAITING_PARTS);
+                    let (queue, batches) = Queue::new();
                     let sender = Sender::new(target, marks, progress, "imported");
-                    (queue, scope.spawn(move || send_all(sender, &parts)))
+                    (queue, scope.spawn(move || send_all(sender, batches)))
                 })
                 .unzip();
             let read = read_all(&self.files, target, &queues, &mut sum.invalid, &restrict);
@@ -106,9 +104,9 @@ impl Import {
     }
 }
 
-fn send_all<'a>(mut sender: Sender<'a>, parts: &Receiver<Part>) -> Result<Sender<'a>, Failure> {
-    for part in parts {
-        sender.send(part)?;
+fn send_all(mut sender: Sender<'_>, batches: Batches) -> Result<Sender<'_>, Failure> {
+    for parts in batches {
+        sender.send_batch(parts)?;
     }
     Ok(sender)
 }
@@ -117,18 +115,16 @@ fn send_all<'a>(mut sender: Sender<'a>, parts: &Receiver<Part>) -> Result<Sender
 fn read_all(
     files: &[PathBuf],
     target: &Target,
-    queues: &[SyncSender<Part>],
+    queues: &[Queue],
     invalid: &mut u64,
     restrict: &Restrict<'_>,
 ) -> Result<(), Failure> {
     let mut give = |part: Part| {
         let mut hasher = DefaultHasher::new();
-        part.restored.part.session.as_str().hash(&mut hasher);
+        part.session().as_str().hash(&mut hasher);
         // One sender gets all parts of a session, since they must be sent in order.
         let queue = hasher.finish() % queues.len() as u64;
-        let queue = &queues[usize::try_from(queue).expect("there are few")];
-        // A sender that has ended reports the reason itself.
-        queue.send(part).map_err(|_| Failure::failed("the import has ended early"))
+        queues[usize::try_from(queue).expect("there are few")].push(part)
     };
     if files.is_empty() {
         let input = io::stdin().lock();

@@ -4,7 +4,7 @@ use std::fmt;
 
 use archive::Redactions;
 use model::archived::Attach;
-use model::history::CutRun;
+use model::history::{CutRun, RestoredPart};
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 use model::limits::RUN_TTL_SECONDS_MAX;
@@ -26,12 +26,13 @@ pub(crate) struct Sender<'a> {
     progress: &'a Progress,
     /// `imported` or `restored`.
     verb: &'static str,
+    /// The session of the last part.
     current: Current,
     pub(crate) sum: Sum,
     pub(crate) cut_runs: CutRuns,
 }
 
-/// The session whose parts are being sent.
+/// A session whose parts are being sent.
 #[derive(Debug, Default)]
 struct Current {
     is_left_out: bool,
@@ -43,6 +44,17 @@ struct Current {
     known_seq: Seq,
     /// Those that archives have marks of. The source may be older.
     redactions: Redactions,
+}
+
+/// A part on its way to the server, without its events.
+#[derive(Debug)]
+struct Transfer {
+    session: SessionId,
+    created_at: Micros,
+    current: Current,
+    is_last: bool,
+    record: Option<Box<[u8]>>,
+    cut_run: Option<CutRun>,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -73,43 +85,42 @@ impl<'a> Sender<'a> {
     ///
     /// # Errors
     /// If the server cannot take it.
-    pub(crate) fn send(&mut self, mut part: Part) -> Result<bool, Failure> {
-        if part.is_first {
-            self.begin(&part)?;
-        }
-        if self.current.is_left_out {
-            return Ok(false);
-        }
-        part.mask(&self.current.redactions);
-        let Part { created_at, mut restored, record, cut_run, .. } = part;
-        let (session, is_last) = (restored.part.session.clone(), restored.part.is_last);
-        self.progress.add(0, restored.part.events.len() as u64);
-        if !is_last && restored.part.next() <= self.current.known_seq.0 {
-            return Ok(true);
-        }
-        // The record completes the session.
-        restored.part.is_last &= record.is_none();
-        restored.extras.generation = self.current.generation;
-        let outcome = self.target.send_part(created_at, restored)?;
-        self.note_outcome(&session, outcome);
-        if let Some(record) = record.filter(|_| !self.current.is_left_out) {
-            let attach = Attach {
-                session: session.clone(),
-                record,
-                generation: self.current.generation,
-                stored: None,
-                first: 1,
-                events: Vec::new(),
-                // `CutRuns` ends the run, unless later events continue it.
-                run_wait_seconds: RUN_TTL_SECONDS_MAX,
-            };
-            let outcome = self.target.send_record(created_at, attach)?;
-            self.note_outcome(&session, outcome);
-        }
-        if is_last && !self.current.is_left_out {
-            self.count_whole(self.current.is_new, created_at, cut_run);
-        }
+    pub(crate) fn send(&mut self, part: Part) -> Result<bool, Failure> {
+        self.send_batch(vec![part])?;
         Ok(!self.current.is_left_out)
+    }
+
+    /// Sends the next parts, which belong to different sessions, and then their records.
+    ///
+    /// # Errors
+    /// If the server cannot take one.
+    pub(super) fn send_batch(&mut self, parts: Vec<Part>) -> Result<(), Failure> {
+        let (mut transfers, mut sent, mut commands) = (Vec::new(), Vec::new(), Vec::new());
+        for (index, part) in parts.into_iter().enumerate() {
+            let (transfer, restored) = self.prepare(part)?;
+            if let Some(restored) = restored {
+                sent.push(index);
+                commands.push((transfer.created_at, restored));
+            }
+            transfers.push(transfer);
+        }
+        for (index, outcome) in sent.into_iter().zip(self.target.send_parts(commands)?) {
+            self.record_outcome(&mut transfers[index], outcome);
+        }
+
+        let with_record = transfers.iter_mut().filter_map(|it| Some((it.take_record()?, it)));
+        let (commands, sent): (Vec<_>, Vec<_>) = with_record.unzip();
+        for (transfer, outcome) in sent.into_iter().zip(self.target.send_records(commands)?) {
+            self.record_outcome(transfer, outcome);
+        }
+
+        for Transfer { created_at, current, is_last, cut_run, .. } in transfers {
+            if is_last && !current.is_left_out {
+                self.count_whole(current.is_new, created_at, cut_run);
+            }
+            self.current = current;
+        }
+        Ok(())
     }
 
     /// Counts a session that the server has whole.
@@ -147,12 +158,33 @@ impl<'a> Sender<'a> {
         true
     }
 
-    fn begin(&mut self, part: &Part) -> Result<(), Failure> {
-        let (session, created_at) = (&part.restored.part.session, part.created_at);
+    /// Also returns what the server must get of the part, if anything.
+    fn prepare(&mut self, mut part: Part) -> Result<(Transfer, Option<RestoredPart>), Failure> {
+        let current =
+            if part.is_first { self.begin(&part)? } else { std::mem::take(&mut self.current) };
+        part.mask(&current.redactions);
+        let Part { created_at, mut restored, record, cut_run, .. } = part;
+        let (session, is_last) = (restored.part.session.clone(), restored.part.is_last);
+        if !current.is_left_out {
+            self.progress.add(0, restored.part.events.len() as u64);
+        }
+
+        let is_known = !is_last && restored.part.next() <= current.known_seq.0;
+        let is_sent = !current.is_left_out && !is_known;
+        // The record completes the session.
+        restored.part.is_last &= record.is_none();
+        restored.extras.generation = current.generation;
+        let record = record.filter(|_| is_sent);
+        let transfer = Transfer { session, created_at, current, is_last, record, cut_run };
+        Ok((transfer, is_sent.then_some(restored)))
+    }
+
+    fn begin(&mut self, part: &Part) -> Result<Current, Failure> {
+        let (session, created_at) = (part.session(), part.created_at);
         let generation = part.restored.extras.generation;
-        self.current = Current { generation, is_left_out: true, ..Current::default() };
+        let mut current = Current { generation, is_left_out: true, ..Current::default() };
         if self.skips_expired(session, part.expires_at) {
-            return Ok(());
+            return Ok(current);
         }
         let life = Life { session: session.clone(), created_at };
         let marked = MarkedLife {
@@ -163,30 +195,30 @@ impl<'a> Sender<'a> {
         if self.marks.has(self.target, &marked)? {
             if !self.target.takes_deleted {
                 self.count_over();
-                return Ok(());
+                return Ok(current);
             }
-            self.current.generation = self.marks.next_generation(&life)?;
+            current.generation = self.marks.next_generation(&life)?;
         }
-        self.current.is_left_out = false;
-        self.current.redactions = self.marks.redactions(self.target, &life)?;
+        current.is_left_out = false;
+        current.redactions = self.marks.redactions(self.target, &life)?;
         if part.restored.part.next() <= part.unchanged_seq.0 {
             let found = self.target.find(session, created_at)?;
-            self.current.known_seq = part.unchanged_seq.min(Seq(found.map_or(0, |it| it.last_seq)));
+            current.known_seq = part.unchanged_seq.min(Seq(found.map_or(0, |it| it.last_seq)));
         }
-        Ok(())
+        Ok(current)
     }
 
-    fn note_outcome(&mut self, session: &SessionId, outcome: Outcome) {
+    fn record_outcome(&mut self, transfer: &mut Transfer, outcome: Outcome) {
         match outcome {
-            Ok(Imported::New) => self.current.is_new = true,
+            Ok(Imported::New) => transfer.current.is_new = true,
             Ok(Imported::Known) => {}
             Ok(Imported::Deleted) => {
-                self.current.is_left_out = true;
+                transfer.current.is_left_out = true;
                 self.count_over();
             }
             Err(why) => {
-                self.note(session, &why);
-                self.current.is_left_out = true;
+                self.note(&transfer.session, &why);
+                transfer.current.is_left_out = true;
                 self.sum.differing += 1;
                 self.progress.add(1, 0);
             }
@@ -195,6 +227,23 @@ impl<'a> Sender<'a> {
 
     fn note(&self, session: &SessionId, why: &str) {
         output::note(&escaped(&format!("session {session} was not {}: {why}", self.verb)));
+    }
+}
+
+impl Transfer {
+    /// The command for the session's record, unless the session is left out.
+    fn take_record(&mut self) -> Option<(Micros, Attach)> {
+        let attach = Attach {
+            record: self.record.take().filter(|_| !self.current.is_left_out)?,
+            session: self.session.clone(),
+            generation: self.current.generation,
+            stored: None,
+            first: 1,
+            events: Vec::new(),
+            // `CutRuns` ends the run, unless later events continue it.
+            run_wait_seconds: RUN_TTL_SECONDS_MAX,
+        };
+        Some((self.created_at, attach))
     }
 }
 

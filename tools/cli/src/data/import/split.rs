@@ -5,7 +5,7 @@ use archive::Redactions;
 use model::history::{
     CutRun, Import, ImportedDedupe, ImportedWindow, RestoredPart, RunEvent, WindowEntry,
 };
-use model::ids::{Micros, Seq};
+use model::ids::{Micros, Seq, SessionId};
 
 use crate::data::export_format::{
     PIECE_BYTES, PIECE_EVENTS, SessionState, empty_part, mask_tables,
@@ -32,6 +32,15 @@ pub(crate) struct Part {
 }
 
 impl Part {
+    pub(super) fn session(&self) -> &SessionId {
+        &self.restored.part.session
+    }
+
+    /// About how many bytes are sent for it.
+    pub(super) fn bytes(&self) -> usize {
+        self.restored.part.bytes() + self.record.as_ref().map_or(0, |record| record.len())
+    }
+
     pub(crate) fn followed_by(self, record: Option<Box<[u8]>>) -> Part {
         Part { record, ..self }
     }

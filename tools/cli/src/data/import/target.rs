@@ -33,7 +33,11 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// A restarted server has another token, and refuses the old one until its file is read again.
 const PASSING: [Code; 4] =
     [Code::RaftTimeout, Code::RaftUnavailable, Code::EventStoreBackpressure, Code::Unauthorized];
+/// The refusals of a session whose id is taken.
+const TAKEN: [Code; 3] = [Code::SessionExists, Code::SessionImporting, Code::IdInUse];
 
+/// The server's response to one command.
+type Reply = Result<Imported, ConsoleError>;
 /// What became of a command, or why it conflicts with an existing session.
 pub(crate) type Outcome = Result<Imported, String>;
 
@@ -159,55 +163,33 @@ impl Target {
         Ok(found.filter(|found| found.created_at == created_at.0))
     }
 
-    pub(super) fn send_part(
+    /// Sends parts of different sessions. Returns an outcome for each, in order.
+    pub(super) fn send_parts(
         &self,
-        created_at: Micros,
-        restored: RestoredPart,
-    ) -> Result<Outcome, Failure> {
-        let outcome = self.import(&command(created_at, RestoreStep::Part(Box::new(restored))));
-        self.judge(outcome, &[Code::SessionExists, Code::SessionImporting, Code::IdInUse])
+        parts: Vec<(Micros, RestoredPart)>,
+    ) -> Result<Vec<Outcome>, Failure> {
+        let encode = |(created_at, part)| command(created_at, RestoreStep::Part(Box::new(part)));
+        let replies = self.import_all(&parts.into_iter().map(encode).collect::<Vec<_>>())?;
+        replies.into_iter().map(|reply| self.judge(reply, &TAKEN)).collect()
     }
 
-    /// Sends the record of a session whose events the server has compared.
-    pub(super) fn send_record(
+    /// The same for the records of sessions whose events the server has compared.
+    pub(super) fn send_records(
         &self,
-        created_at: Micros,
-        attach: Attach,
-    ) -> Result<Outcome, Failure> {
-        match self.import(&command(created_at, RestoreStep::Attach(Box::new(attach)))) {
+        records: Vec<(Micros, Attach)>,
+    ) -> Result<Vec<Outcome>, Failure> {
+        let judge = |reply| match reply {
             // The session is complete, and at least as new as the record.
             Err(error) if is(&error, &[Code::SessionExists]) => Ok(Ok(Imported::Known)),
-            outcome => self.judge(outcome, &[Code::SessionImporting, Code::IdInUse]),
-        }
+            reply => self.judge(reply, &TAKEN),
+        };
+        self.import_all(&attach_commands(records))?.into_iter().map(judge).collect()
     }
 
     /// Creates different sessions concurrently. Returns an outcome for each, in order.
     pub(crate) fn attach(&self, sessions: Vec<(Micros, Attach)>) -> Result<Vec<Outcome>, Failure> {
-        let encode = |(created_at, attach)| {
-            command(created_at, RestoreStep::Attach(Box::new(attach))).to_bytes()
-        };
-        let mut left: Vec<_> = sessions.into_iter().map(encode).enumerate().collect();
-        let (mut outcomes, mut accepted) = (Vec::new(), Instant::now());
-        while !left.is_empty() {
-            let commands: Vec<&[u8]> = left.iter().map(|(_, bytes)| &bytes[..]).collect();
-            let replies = self.request(|console| console.import_batch(&commands));
-            let replies = replies.map_err(|error| self.failed(error))?;
-            for ((place, bytes), reply) in std::mem::take(&mut left).into_iter().zip(replies) {
-                match reply {
-                    Err(error) if self.is_retried(&error, accepted) => left.push((place, bytes)),
-                    reply => {
-                        let taken = [Code::SessionExists, Code::SessionImporting, Code::IdInUse];
-                        outcomes.push((place, self.judge(reply, &taken)?));
-                        accepted = Instant::now();
-                    }
-                }
-            }
-            if !left.is_empty() {
-                thread::sleep(PAUSE);
-            }
-        }
-        outcomes.sort_unstable_by_key(|(place, _)| *place);
-        Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
+        let replies = self.import_batch(&attach_commands(sessions))?;
+        replies.into_iter().map(|reply| self.judge(reply, &TAKEN)).collect()
     }
 
     /// Returns whether a run was ended, or why it stays open.
@@ -243,16 +225,54 @@ impl Target {
         }
     }
 
-    fn import(&self, command: &Command) -> Result<Imported, ConsoleError> {
+    /// Like [`Target::import`] for each command, with few requests.
+    fn import_all(&self, commands: &[Command]) -> Result<Vec<Reply>, Failure> {
+        if let [command] = commands {
+            return Ok(vec![self.import(command)]);
+        }
+        let mut replies = self.import_batch(commands)?;
+        // Only a request of its own can bring a deleted session back.
+        for (command, reply) in commands.iter().zip(&mut replies) {
+            if self.takes_deleted && matches!(reply, Ok(Imported::Deleted)) {
+                *reply = self.import(command);
+            }
+        }
+        Ok(replies)
+    }
+
+    /// Sends commands for different sessions in one request, and retries those that may pass.
+    fn import_batch(&self, commands: &[Command]) -> Result<Vec<Reply>, Failure> {
+        let mut left: Vec<_> = commands.iter().map(Command::to_bytes).enumerate().collect();
+        let (mut decided, mut accepted) = (Vec::new(), Instant::now());
+        while !left.is_empty() {
+            let commands: Vec<&[u8]> = left.iter().map(|(_, bytes)| &bytes[..]).collect();
+            let replies = self.request(|console| console.import_batch(&commands));
+            let replies = replies.map_err(|error| self.failed(error))?;
+            for ((index, bytes), reply) in std::mem::take(&mut left).into_iter().zip(replies) {
+                match reply {
+                    Err(error) if self.is_retried(&error, accepted) => left.push((index, bytes)),
+                    // The timeout has passed, or another thread has failed.
+                    Err(error) if is(&error, &PASSING) => return Err(self.failed(error)),
+                    reply => {
+                        decided.push((index, reply));
+                        accepted = Instant::now();
+                    }
+                }
+            }
+            if !left.is_empty() {
+                thread::sleep(PAUSE);
+            }
+        }
+        decided.sort_unstable_by_key(|(index, _)| *index);
+        Ok(decided.into_iter().map(|(_, reply)| reply).collect())
+    }
+
+    fn import(&self, command: &Command) -> Reply {
         self.request(|console| console.import(command, self.takes_deleted))
     }
 
     /// Separates refusals that concern one session from failures that end the command.
-    fn judge(
-        &self,
-        outcome: Result<Imported, ConsoleError>,
-        of_session: &[Code],
-    ) -> Result<Outcome, Failure> {
+    fn judge(&self, outcome: Reply, of_session: &[Code]) -> Result<Outcome, Failure> {
         match outcome {
             Ok(imported) => Ok(Ok(imported)),
             Err(error) if is(&error, of_session) => Ok(Err(Failure::from(error).to_string())),
@@ -301,6 +321,11 @@ impl Target {
 
 fn command(created_at: Micros, step: RestoreStep) -> Command {
     Command::Restore(Box::new(Restore { created_at, step, at: 0 }))
+}
+
+fn attach_commands(sessions: Vec<(Micros, Attach)>) -> Vec<Command> {
+    let encode = |(created_at, attach)| command(created_at, RestoreStep::Attach(Box::new(attach)));
+    sessions.into_iter().map(encode).collect()
 }
 
 fn is(error: &ConsoleError, codes: &[Code]) -> bool {

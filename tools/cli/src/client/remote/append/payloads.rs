@@ -1,10 +1,11 @@
 //! Reads the standard input of `append` on a separate thread, so that events do not wait for later
 //! ones, and none is left unsent after a signal.
 
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::io::BufReader;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::{io, mem, thread, vec};
 
 use model::json::JsonBuf;
 use model::limits::BODY_BYTES_MAX;
@@ -12,31 +13,51 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
-use super::object;
 use crate::base::failure::Failure;
 use crate::base::input::TextLines;
 use crate::base::second_signal::is_second_signal;
+use crate::client::remote::object;
 
-/// The events read so far are sent when the input pauses for this long.
+/// The input has paused if no line arrives for this long.
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long lines are still read after a signal, unless the input pauses.
 const FINISH: Duration = Duration::from_secs(1);
-/// Lines that wait to be sent.
+/// The most bytes of one read. Its lines go to the main thread together.
+const READ_BYTES: usize = 64 * 1024;
+/// Reads whose lines wait for the main thread.
 const WAITING: usize = 16;
 
 /// Payloads from standard input.
 #[derive(Debug)]
 pub(super) struct Payloads {
     read: Receiver<Read>,
+    arrived: vec::IntoIter<Payload>,
     signal: Arc<OnceLock<(i32, Instant)>>,
+}
+
+/// How long to wait for a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    Never,
+    UntilPause,
+    Forever,
 }
 
 /// What standard input provided.
 #[derive(Debug)]
 pub(super) enum Next {
     Payload(Payload),
+    /// No line has arrived in time.
     Pause,
-    End,
+    End(End),
+}
+
+/// Why there are no more lines.
+#[derive(Debug)]
+pub(super) enum End {
+    Complete,
+    /// The failure has the line's number.
+    BadLine(Failure),
     /// The signal arrived, and the input pauses.
     Signal(i32),
 }
@@ -53,8 +74,8 @@ pub(super) struct Payload {
 /// A message of the reading threads.
 #[derive(Debug)]
 enum Read {
-    Payload(Payload),
-    End(Result<(), Failure>),
+    Payloads(Vec<Payload>),
+    End(End),
     Signal,
 }
 
@@ -65,46 +86,48 @@ impl Payloads {
     /// If the operating system refuses.
     pub(super) fn start() -> Result<Payloads, Failure> {
         let (tell, read) = sync_channel(WAITING);
-        let payloads = Payloads { read, signal: Arc::default() };
+        let payloads = Payloads { read, arrived: Vec::new().into_iter(), signal: Arc::default() };
         let refused = |error| Failure::failed(format!("cannot read standard input: {error}"));
         let signals = Signals::new([SIGTERM, SIGINT]).map_err(refused)?;
         let (came, woken) = (Arc::clone(&payloads.signal), tell.clone());
         let listen = move || listen(signals, &came, &woken);
         thread::Builder::new().name("signals".to_owned()).spawn(listen).map_err(refused)?;
         let read_all = move || {
-            let ended = read_all(&tell);
+            let mut arrived = Vec::new();
+            let end = read_all(&tell, &mut arrived).map_or_else(End::BadLine, |()| End::Complete);
             // After the command has ended, the result of the input does not matter.
-            let _ = tell.send(Read::End(ended));
+            let _ = tell.send(Read::Payloads(arrived)).and_then(|()| tell.send(Read::End(end)));
         };
         thread::Builder::new().name("input".to_owned()).spawn(read_all).map_err(refused)?;
         Ok(payloads)
     }
 
-    /// Waits for the next payload or event. Without events that wait to be sent, pauses are
-    /// ignored.
-    ///
-    /// # Errors
-    /// If a line cannot be read, with its position.
-    pub(super) fn next(&self, has_waiting: bool) -> Result<Next, Failure> {
+    /// The next payload. It must not be called after the end.
+    pub(super) fn next(&mut self, wait: Wait) -> Next {
         loop {
             let signal = self.signal.get();
             if let Some((signal, at)) = signal
                 && FINISH <= at.elapsed()
             {
-                return Ok(Next::Signal(*signal));
+                return Next::End(End::Signal(*signal));
             }
-            let read = if has_waiting || signal.is_some() {
-                self.read.recv_timeout(PAUSE)
-            } else {
-                self.read.recv().map_err(RecvTimeoutError::from)
+            if let Some(payload) = self.arrived.next() {
+                return Next::Payload(payload);
+            }
+            let read = match (wait, signal) {
+                (Wait::Never, _) => self.read.try_recv().ok(),
+                (Wait::Forever, None) => self.read.recv().ok(),
+                (Wait::UntilPause | Wait::Forever, _) => self.read.recv_timeout(PAUSE).ok(),
             };
-            return Ok(match (read, signal) {
-                (Ok(Read::Signal), _) => continue,
-                (Ok(Read::Payload(payload)), _) => Next::Payload(payload),
-                (Ok(Read::End(ended)), _) => ended.map(|()| Next::End)?,
-                (Err(_), Some((signal, _))) => Next::Signal(*signal),
-                (Err(_), None) => Next::Pause,
-            });
+            match (read, signal) {
+                (Some(Read::Signal), _) => {}
+                (Some(Read::Payloads(payloads)), _) => self.arrived = payloads.into_iter(),
+                (Some(Read::End(end)), _) => return Next::End(end),
+                (None, Some((signal, _))) if wait != Wait::Never => {
+                    return Next::End(End::Signal(*signal));
+                }
+                (None, _) => return Next::Pause,
+            }
         }
     }
 
@@ -114,12 +137,14 @@ impl Payloads {
     }
 }
 
-fn read_all(tell: &SyncSender<Read>) -> Result<(), Failure> {
-    let input = io::stdin().lock();
+/// Passes lines on before each read that could wait. The last ones may stay in `arrived`.
+fn read_all(tell: &SyncSender<Read>, arrived: &mut Vec<Payload>) -> Result<(), Failure> {
+    let input = BufReader::with_capacity(READ_BYTES, io::stdin().lock());
     let mut lines = TextLines::new("standard input".to_owned(), input, BODY_BYTES_MAX as u64);
     while let Some((line, text)) = lines.next()? {
         let json = object(text).map_err(|what| lines.wrong(line, what))?;
-        if tell.send(Read::Payload(Payload { line, json })).is_err() {
+        arrived.push(Payload { line, json });
+        if !lines.has_buffered_line() && tell.send(Read::Payloads(mem::take(arrived))).is_err() {
             break;
         }
     }
