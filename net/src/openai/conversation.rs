@@ -149,8 +149,9 @@ impl Conversation<'_> {
         let refs = item::new_refs()?;
         let events = self.events(ITEM, &input_fields.items, &refs)?;
         let receipts = append_batch(self.client, events, None).await?;
+        let request = item::request_in(&refs);
         let items = receipts.iter().zip(&input_fields.items);
-        let items = items.map(|(receipt, item)| Item::read(receipt.seq, item, &refs));
+        let items = items.map(|(receipt, item)| Item::read(receipt.seq, item, &request));
         Ok(reply::json(StatusCode::OK, listed(&items.collect::<Result<Vec<_>, _>>()?, false)))
     }
 
@@ -178,7 +179,7 @@ impl Conversation<'_> {
         let deletion = item::deletion(&item);
         let events = self.events(ITEM_DELETED, &[&deletion], &item::new_refs()?)?;
         let entry = Entry {
-            item: Some(item.id),
+            item: Some(item.id().to_owned()),
             tenant: Some(row.creator.tenant_id.to_string()),
             created_at: Some(row.created_at.to_string()),
             ..Entry::new(Action::ItemDelete, Some(self.session.as_str()))
@@ -287,12 +288,19 @@ async fn existing(
 
 fn listed(items: &[Item], has_more: bool) -> Bytes {
     let place = |item: Option<&Item>| Value::from(item.map(|item| item.place.as_str()));
-    let data: Vec<&str> = items.iter().map(|item| item.json.as_str()).collect();
-    let body = format!(
-        "{{\"object\":\"list\",\"data\":[{}],\"first_id\":{},\"last_id\":{},\"has_more\":{has_more}}}",
-        data.join(","),
-        place(items.first()),
-        place(items.last()),
-    );
+    let (first, last) = (place(items.first()), place(items.last()));
+    let start = "{\"object\":\"list\",\"data\":[";
+    let end = format!("],\"first_id\":{first},\"last_id\":{last},\"has_more\":{has_more}}}");
+
+    let data_bytes: usize = items.iter().map(|item| item.json.len() + ",".len()).sum();
+    let mut body = String::with_capacity(start.len() + data_bytes + end.len());
+    body.push_str(start);
+    for (at, item) in items.iter().enumerate() {
+        if at > 0 {
+            body.push(',');
+        }
+        body.push_str(&item.json);
+    }
+    body.push_str(&end);
     body.into()
 }

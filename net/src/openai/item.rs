@@ -11,7 +11,8 @@ use http::Problem;
 use model::api::Event;
 use model::error::Code;
 use model::ids::Seq;
-use serde_json::{Value, json};
+use model::json::quoted;
+use serde_json::json;
 use sessions::json::{Fields, JsonFields, integer, is_object, string};
 use sessions::system;
 
@@ -28,7 +29,8 @@ const REQUEST_DIGITS: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Item {
     pub(super) seq: Seq,
-    pub(super) id: String,
+    /// The id that the client has given it.
+    own_id: Option<String>,
     /// An id that says where it is. Lists name it as their end, so that the next page is found at
     /// once.
     pub(super) place: String,
@@ -44,9 +46,16 @@ pub(super) fn new_refs() -> Result<String, Problem> {
     Ok(format!("{{\"request_id\":\"{:016x}\"}}", u64::from_le_bytes(random)))
 }
 
+/// The number of the request that has appended an event with these refs. Events that were not
+/// appended here get zeros.
+pub(super) fn request_in(refs: &str) -> Cow<'_, str> {
+    let request = JsonFields::read(refs).and_then(|refs| string(refs.request_id?).ok()?);
+    request.filter(|id| is_number_of_request(id)).unwrap_or(Cow::Borrowed("0000000000000000"))
+}
+
 /// The payload of an event that hides an item.
 pub(super) fn deletion(item: &Item) -> String {
-    json!({"id": item.id, "seq": item.seq.0}).to_string()
+    json!({"id": item.id(), "seq": item.seq.0}).to_string()
 }
 
 /// What an event means for the items of its conversation.
@@ -107,64 +116,75 @@ impl Item {
         let fields = JsonFields::read(&event.json).ok_or_else(broken)?;
         let is_item = fields.kind.and_then(|kind| string(kind).ok()?).is_some_and(|it| it == ITEM);
         let (true, Some(payload)) = (is_item, fields.payload) else { return Ok(None) };
-        Item::read(event.seq, payload, fields.refs.unwrap_or("{}")).map(Some)
+        Item::read(event.seq, payload, &request_in(fields.refs.unwrap_or("{}"))).map(Some)
+    }
+
+    pub(super) fn id(&self) -> &str {
+        self.own_id.as_deref().unwrap_or(&self.place)
     }
 
     pub(super) fn is(&self, id: &str) -> bool {
         // Lists name an item by its place even if it has an id of its own. The prefix does not
         // count, since it changes once this server knows the item's type.
-        self.id == id || seq_in(id).is_some() && without_prefix(&self.place) == without_prefix(id)
+        self.id() == id || seq_in(id).is_some() && without_prefix(&self.place) == without_prefix(id)
     }
 
-    /// Reads an item from the payload and the refs of its event.
-    pub(super) fn read(seq: Seq, payload: &str, refs: &str) -> Result<Item, Problem> {
+    /// Reads an item from the payload of its event, and the number of its request.
+    pub(super) fn read(seq: Seq, payload: &str, request: &str) -> Result<Item, Problem> {
         let fields = Fields::of(payload)?.ok_or(Code::InvalidJson)?;
-        let text = |name: &str| Some(fields.text(name).ok()??.into_owned());
-        let role = text("role");
-        let kind = text("type").or_else(|| role.as_ref().map(|_| "message".to_owned()));
-        let kind = kind.unwrap_or_default();
-        let refs = JsonFields::read(refs).unwrap_or_default();
-        let request = refs.request_id.and_then(|id| string(id).ok()?);
-        let request = request.filter(|id| is_number_of_request(id));
-        // Events that were not appended here have no such number.
-        let request = request.as_deref().unwrap_or("0000000000000000");
-        let place = format!("{}_{request}{}", prefix(&kind), seq.0);
-        let own_id = text("id").filter(|id| !id.is_empty());
+        let text = |name: &str| fields.text(name).ok()?;
+        let (role, kind) = (text("role"), text("type"));
+        let kind = kind.as_deref().unwrap_or(if role.is_some() { "message" } else { "" });
+        let place = [prefix(kind), "_", request, itoa::Buffer::new().format(seq.0)].concat();
+        let own_id = text("id").filter(|id| !id.is_empty()).map(Cow::into_owned);
 
-        let mut added: Vec<(&str, String)> = Vec::new();
-        if own_id.is_none() {
-            added.push(("id", Value::from(place.as_str()).to_string()));
-        }
-        if kind == "message" {
-            if fields.get("type").is_none() {
-                added.push(("type", "\"message\"".to_owned()));
+        let is_message = kind == "message";
+        let if_missing = |name: &'static str, value: &'static str| {
+            (is_message && fields.get(name).is_none()).then_some((name, [value, "", ""]))
+        };
+        // The text is not decoded: it may hold half a surrogate pair.
+        let content = fields.get("content").filter(|json| is_message && json.starts_with('"'));
+        let parts = content.map(|text| match role.as_deref() {
+            Some("assistant") => {
+                [r#"[{"annotations":[],"text":"#, text, r#","type":"output_text"}]"#]
             }
-            if fields.get("status").is_none() {
-                added.push(("status", "\"completed\"".to_owned()));
-            }
-            // The text is not decoded: it may hold half a surrogate pair.
-            if let Some(text) = fields.get("content").filter(|json| json.starts_with('"')) {
-                let parts = match role.as_deref() {
-                    Some("assistant") => {
-                        format!(r#"[{{"annotations":[],"text":{text},"type":"output_text"}}]"#)
-                    }
-                    _ => format!(r#"[{{"text":{text},"type":"input_text"}}]"#),
-                };
-                added.push(("content", parts));
-            }
-        }
-        let kept = fields.each().filter(|(name, _)| added.iter().all(|(added, _)| added != name));
+            _ => [r#"[{"text":"#, text, r#","type":"input_text"}]"#],
+        });
+        // Each value is in three parts, so that it is copied only once.
+        let added = [
+            own_id.is_none().then_some(("id", ["\"", place.as_str(), "\""])),
+            if_missing("type", "\"message\""),
+            if_missing("status", "\"completed\""),
+            parts.map(|parts| ("content", parts)),
+        ];
 
-        let added = added.iter().map(|(name, text)| (*name, text.as_str()));
         let mut json = String::with_capacity(payload.len() + ADDED_BYTES);
-        for (name, text) in kept.chain(added) {
-            json.push(if json.is_empty() { '{' } else { ',' });
-            json.push_str(&Value::from(name).to_string());
-            json.push(':');
-            json.push_str(text);
+        for (name, value) in fields.each() {
+            if !added.iter().flatten().any(|(added, _)| *added == name) {
+                push_field(&mut json, name, &[value]);
+            }
+        }
+        for (name, value) in added.iter().flatten() {
+            push_field(&mut json, name, value);
         }
         json.push('}');
-        Ok(Item { seq, id: own_id.unwrap_or_else(|| place.clone()), place, json })
+        Ok(Item { seq, own_id, place, json })
+    }
+}
+
+/// Adds a field to an object that is not closed yet. An empty text begins the object.
+fn push_field(object: &mut String, name: &str, value: &[&str]) {
+    object.push(if object.is_empty() { '{' } else { ',' });
+    if name.bytes().any(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
+        object.push_str(&quoted(name));
+    } else {
+        object.push('"');
+        object.push_str(name);
+        object.push('"');
+    }
+    object.push(':');
+    for part in value {
+        object.push_str(part);
     }
 }
 

@@ -1,7 +1,6 @@
 //! Lists and finds the items of a conversation, with the help of its index.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use http::Problem;
@@ -84,14 +83,13 @@ impl<'a> Items<'a> {
             Order::Descending => self.newest(after.unwrap_or(Seq(u64::MAX)), limit + 1).await?,
         };
         let wanted = &seqs[..limit.min(seqs.len())];
-        let (mut items, mut bytes, mut read) = (Vec::new(), 0, BTreeMap::new());
+        let (mut items, mut bytes, mut read) = (Vec::with_capacity(wanted.len()), 0, Vec::new());
         let mut pacer = Pacer::default();
         for (at, seq) in wanted.iter().enumerate() {
-            if !read.contains_key(seq) {
-                let events = self.read_neighbours(&wanted[at..]).await?;
-                read = events.into_iter().map(|event| (event.seq, event)).collect();
+            if event_at(&read, *seq).is_none() {
+                read = self.read_neighbours(&wanted[at..]).await?;
             }
-            let event = read.get(seq).ok_or(Code::EventGapDetected)?;
+            let event = event_at(&read, *seq).ok_or(Code::EventGapDetected)?;
             bytes += event.json.len();
             if !items.is_empty() && PAGE_BYTES_MAX < bytes {
                 return Ok((items, true));
@@ -240,6 +238,11 @@ impl<'a> Items<'a> {
         }
         Ok(PageRequest { life, place, limit, view }.read(self.reader).await?.events)
     }
+}
+
+/// Finds an event in a page.
+fn event_at(events: &[Event], seq: Seq) -> Option<&Event> {
+    events.binary_search_by_key(&seq, |event| event.seq).ok().map(|at| &events[at])
 }
 
 /// The limit of a page for the events from one seq to another.

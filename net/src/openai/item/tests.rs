@@ -3,10 +3,10 @@ use serde_json::{Value, json};
 
 use super::{Item, seq_in};
 
-const REFS: &str = r#"{"request_id":"00000000000000ab"}"#;
+const REQUEST: &str = "00000000000000ab";
 
 fn read(payload: &Value) -> Value {
-    let item = Item::read(Seq(7), &payload.to_string(), REFS).expect("it is an item");
+    let item = Item::read(Seq(7), &payload.to_string(), REQUEST).expect("it is an item");
     serde_json::from_str(&item.json).expect("it is JSON")
 }
 
@@ -41,14 +41,14 @@ fn an_item_gets_only_the_fields_that_a_model_requires() {
 
 #[test]
 fn numbers_and_escapes_stay_as_they_were_sent() {
-    let sent = r#"{"id":"x_1","type":"mcp_call","n":1.50,"text":"\u00e9"}"#;
-    assert_eq!(Item::read(Seq(1), sent, "{}").expect("it is an item").json, sent);
+    let sent = r#"{"id":"x_1","type":"mcp_call","n":1.50,"text":"\u00e9","a\"\\\n":0}"#;
+    assert_eq!(Item::read(Seq(1), sent, REQUEST).expect("it is an item").json, sent);
 }
 
 #[test]
 fn an_id_says_where_its_item_is() {
-    let item = Item::read(Seq(12), r#"{"role":"user"}"#, REFS).expect("it is an item");
-    assert_eq!(seq_in(&item.id), Some(Seq(12)));
+    let item = Item::read(Seq(12), r#"{"role":"user"}"#, REQUEST).expect("it is an item");
+    assert_eq!(seq_in(item.id()), Some(Seq(12)));
     for other in ["msg_1", "msg_00000000000000ab", "00000000000000ab7", "msg_00000000000000ab+7"] {
         assert_eq!(seq_in(other), None, "{other}");
     }
@@ -56,8 +56,8 @@ fn an_id_says_where_its_item_is() {
 
 #[test]
 fn an_id_finds_its_item_with_any_prefix() {
-    let item = Item::read(Seq(7), r#"{"type":"compaction"}"#, REFS).expect("it is an item");
-    assert_eq!(item.id, "cmp_00000000000000ab7");
-    assert!(item.is(&item.id) && item.is("item_00000000000000ab7"));
+    let item = Item::read(Seq(7), r#"{"type":"compaction"}"#, REQUEST).expect("it is an item");
+    assert_eq!(item.id(), "cmp_00000000000000ab7");
+    assert!(item.is(item.id()) && item.is("item_00000000000000ab7"));
     assert!(!item.is("cmp_00000000000000ac7") && !item.is("cmp_00000000000000ab8"));
 }
