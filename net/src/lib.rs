@@ -35,6 +35,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use contexts::Contexts;
+use http::Handler;
 use http::server::Server;
 use model::config::{AllowedOrigins, ContextSettings};
 use model::limits::shares::Bound;
@@ -159,9 +160,14 @@ impl CoreListeners {
     /// requests in progress are answered, tails are closed with 1012, and whatever is left after
     /// `drain` is cut off. Connections of operators are served until the end.
     pub async fn serve(self, gateway: Gateway) {
+        self.serve_through(gateway, std::convert::identity).await;
+    }
+
+    /// The same with a handler around the router, through which tests watch the requests.
+    async fn serve_through<H: Handler>(self, gateway: Gateway, handler: impl FnOnce(Router) -> H) {
         let CoreListeners { public, ops, mut config } = self;
         config.operator = config.operator.map(|operator| operator.with_auth(&config.auth));
-        let router = Rc::new(router(&gateway, &config));
+        let router = router(&gateway, &config);
         router.shared.gate.report_keys(gateway.stopper().status());
         let callers = &router.shared.gate.callers;
         callers.node.apply(&gateway.stopper().status().intent());
@@ -187,7 +193,7 @@ impl CoreListeners {
         if gateway.core() == 0 {
             spawn_local(subscriptions::drive(Rc::clone(&router.subscriptions)));
         }
-        http::accept::serve(&router, public, ops, config.drain).await;
+        http::accept::serve(&Rc::new(handler(router)), public, ops, config.drain).await;
     }
 }
 

@@ -20,9 +20,11 @@ mod session;
 mod tail;
 mod token;
 
+use bytes::Bytes;
+use http::body::EVENT_FORM_BYTES_MAX;
 use http::headers::{Summary, takes_json};
 use http::reply::Content;
-use http::{Handled, Problem, Request, sse};
+use http::{DirectRequest, Handled, Problem, Request, sse};
 use hyper::HeaderMap;
 use model::error::Code;
 use routes::Operation;
@@ -43,11 +45,7 @@ pub(crate) async fn serve(
     summary: Summary,
     content: &mut Content,
 ) -> Handled {
-    let describe = || (Actor::of(client), Entry::of_route(route));
-    if let Err(problem) = route.authorize(&client.caller) {
-        audit::answered(Err(problem.code()), describe);
-        return Err(problem);
-    }
+    authorize(client, route)?;
     if summary.has_other_accept && !accepts_response(route, request.headers()) {
         return Err(Code::NotAcceptable.into());
     }
@@ -61,9 +59,36 @@ pub(crate) async fn serve(
     let reply = routes::handle(client, route, operator, request, summary, content).await;
     // That handler writes its own audit line, since the ids are in the body.
     if route.operation != Operation::CreateSession {
-        audit::answered(audit::outcome(&reply), describe);
+        record(client, route, audit::outcome(&reply));
     }
     reply
+}
+
+/// [`serve`] for an append on the direct path, which has nothing for the other checks. Returns the
+/// body of the receipt.
+pub(crate) async fn append_directly(
+    client: &Client<'_>,
+    route: &Route<Operation>,
+    request: DirectRequest,
+) -> Result<Bytes, Problem> {
+    authorize(client, route)?;
+    let (form, body) = request.into_body(&client.connection.link);
+    let input = Input::of_body(&form, body, EVENT_FORM_BYTES_MAX);
+    let receipt = events::append(client, route.session()?, input).await;
+    record(client, route, audit::outcome(&receipt));
+    receipt
+}
+
+#[inline]
+fn authorize(client: &Client<'_>, route: &Route<Operation>) -> Result<(), Problem> {
+    let allowed = route.authorize(&client.caller);
+    allowed.inspect_err(|problem| record(client, route, Err(problem.code())))
+}
+
+/// Passes a request's outcome to the audit trail.
+#[inline]
+fn record(client: &Client<'_>, route: &Route<Operation>, outcome: audit::Outcome) {
+    audit::answered(outcome, || (Actor::of(client), Entry::of_route(route)));
 }
 
 /// Whether the client accepts the media type of the route's response.

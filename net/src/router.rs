@@ -1,6 +1,7 @@
 //! From a request to the API that serves it, and what all responses have in common.
 
 pub(crate) mod delegated;
+mod exchange;
 pub(crate) mod openapi;
 
 use std::pin::Pin;
@@ -9,21 +10,25 @@ use std::rc::Rc;
 use bytes::Bytes;
 use http::headers::Summary;
 use http::headers::trace::{Trace, Traced};
+use http::origin::{self, Sender};
 use http::reply::Content;
 use http::server::{Listener, Server};
-use http::{Connection, Handled, Handler, Problem, Reply, Request, origin, reply, sse};
+use http::{
+    Connection, DirectReply, DirectRequest, Handled, Handler, Problem, Reply, Request, reply, sse,
+};
 use hyper::{Method, StatusCode};
 use model::config::{ALLOWED_ORIGINS, AllowedOrigins};
 use model::context::Kind;
 use model::error::Code;
 use model::ids::SessionId;
-use runtime::rt;
 use sessions::audit::Entry;
+use sessions::auth::Head;
 use sessions::{Client, Route, Scope, Shared, audit, route};
 
 use crate::contexts::{self, Contexts};
 use crate::openai::{self, ItemIndexes};
 use crate::operator::routes::Ops;
+use crate::router::exchange::Exchange;
 use crate::subscriptions::{self, Subscriptions};
 use crate::{native, operator, phoenix, streams};
 
@@ -118,6 +123,8 @@ fn not_found(path: &str) -> Problem {
 }
 
 impl Handler for Router {
+    type DirectRoute = Route<native::routes::Operation>;
+
     fn server(&self) -> &Rc<Server> {
         &self.shared.server
     }
@@ -128,68 +135,74 @@ impl Handler for Router {
             return self.respond_traced(connection, request).await;
         }
 
-        let began = rt::poll_began();
-        connection.link.request_begins();
         let method = request.method().clone();
-        let wants_events =
-            method == Method::GET && summary.has_other_accept && sse::is_wanted(request.headers());
         let found = find(&method, request.uri().path());
-        rt::name_work(found.as_ref().map_or("", Found::name));
-        let is_stream = matches!(found, Ok(Found::Streams | Found::Subscriptions));
+        let mut exchange =
+            Exchange::begin(connection, &method, found.as_ref().map_or("", Found::name));
+        exchange.wants_events =
+            method == Method::GET && summary.has_other_accept && sse::is_wanted(request.headers());
+        exchange.is_stream = matches!(found, Ok(Found::Streams | Found::Subscriptions));
         // Open routes have no caller, and are not charged to the last one of their connection.
-        let is_read =
+        exchange.is_read =
             method == Method::GET && !matches!(found, Ok(Found::Own(_) | Found::Operator(_)));
-        let mut content = Content::Any;
+        let content = &mut exchange.content;
         // A foreign page passes its preflight, so that it can read why its request is refused.
         let handled = if method == Method::OPTIONS {
             Ok(reply::preflight(request.headers()))
-        } else if self.is_foreign(&request, summary) {
-            Err(self.refuse_foreign(connection, &request))
-        } else if connection.link.is_abandoned() {
-            let cause = "the client closed its connection while the node was paused";
-            Err(Problem::because(Code::RequestTimeout, cause))
+        } else if let Err(problem) =
+            self.screen(connection, request.headers(), summary.has_origin, || audit_entry(&request))
+        {
+            Err(problem)
         } else if !summary.names_one_host {
             Err(Problem::because(Code::MalformedRequest, "it must have one host header"))
         } else if let (Ok(Found::Native(route)), Listener::Public) = (&found, connection.listener) {
             let operator = self.ops.operator.as_ref();
             match self.client(connection, &request, false).await {
                 Ok(client) => {
-                    native::serve(&client, route, operator, request, summary, &mut content).await
+                    native::serve(&client, route, operator, request, summary, content).await
                 }
                 Err(problem) => Err(problem),
             }
         } else {
             // Boxed: room for the other APIs would be moved about with every native append.
-            Box::pin(self.serve_other(connection, found, request, &mut content)).await
+            Box::pin(self.serve_other(connection, found, request, content)).await
         };
-        // A refusal counts with its own status, even if the client's protocol needs another.
-        let status = match &handled {
-            Ok(reply) => reply.status(),
-            Err(problem) => reply::status(problem.code().status()),
+        exchange.finish(handled)
+    }
+
+    #[inline]
+    fn direct_route(&self, connection: &Connection, path: &str) -> Option<Self::DirectRoute> {
+        if connection.listener == Listener::Public {
+            native::routes::find_append(path)
+        } else {
+            None
+        }
+    }
+
+    async fn respond_directly(
+        &self,
+        connection: &Connection,
+        route: Self::DirectRoute,
+        mut request: DirectRequest,
+    ) -> DirectReply {
+        if let Some(trace) = request.take_trace() {
+            return self.respond_directly_traced(connection, route, request, *trace).await;
+        }
+
+        let exchange = Exchange::begin(connection, &Method::POST, route.action.name());
+        let describe = || Entry::of_route(&route);
+        let has_origin = request.origins().next().is_some();
+        let client = match self.screen(connection, &request, has_origin, describe) {
+            Ok(()) => {
+                self.authenticate(connection, Head::of_direct(&request), false, describe).await
+            }
+            Err(problem) => Err(problem),
         };
-        let mut reply = handled.unwrap_or_else(|problem| match (is_stream, wants_events) {
-            (true, _) => streams::refusal(&problem),
-            (false, true) => sse::problem(&problem),
-            (false, false) => reply::problem(&problem),
-        });
-        if content != Content::Receipt || !status.is_success() {
-            reply::complete(&mut reply);
-        }
-        if content == Content::Any || !status.is_success() {
-            reply::sandbox(&mut reply);
-        }
-        if is_stream {
-            streams::complete(&mut reply);
-        }
-        if is_read && status.is_success() {
-            connection.link.transferred(reply.body().known_bytes());
-        }
-        if connection.must_end() {
-            reply::end_connection(&mut reply);
-        }
-        connection.link.request_ends();
-        connection.server.meters.answered(&method, status, began.elapsed());
-        reply
+        let receipt = match client {
+            Ok(client) => native::append_directly(&client, &route, request).await,
+            Err(problem) => Err(problem),
+        };
+        exchange.finish_directly(receipt)
     }
 
     fn hot_session(method: &Method, path: &str) -> Option<SessionId> {
@@ -217,22 +230,52 @@ impl Router {
         Box::pin(Traced::new(trace, self.respond(connection, request)))
     }
 
+    /// The same on the direct path.
+    #[inline(never)]
+    fn respond_directly_traced<'a>(
+        &'a self,
+        connection: &'a Connection,
+        route: Route<native::routes::Operation>,
+        request: DirectRequest,
+        trace: Trace,
+    ) -> Pin<Box<dyn Future<Output = DirectReply> + 'a>> {
+        Box::pin(Traced::new(Rc::new(trace), self.respond_directly(connection, route, request)))
+    }
+
+    /// Refuses a request that no route may serve, whoever its caller is.
+    #[inline(always)]
+    fn screen(
+        &self,
+        connection: &Connection,
+        sender: &impl Sender,
+        has_origin: bool,
+        describe: impl FnOnce() -> Entry,
+    ) -> Result<(), Problem> {
+        if self.is_foreign(sender, has_origin) {
+            audit::rejected(connection, Code::ForbiddenOrigin, describe);
+            return Err(self.foreign_refusal());
+        }
+        if connection.link.is_abandoned() {
+            let cause = "the client closed its connection while the node was paused";
+            return Err(Problem::because(Code::RequestTimeout, cause));
+        }
+        Ok(())
+    }
+
     /// Whether a request comes from a web page that must not use this server.
     #[inline(always)]
-    fn is_foreign(&self, request: &Request, summary: Summary) -> bool {
-        let headers = request.headers();
+    fn is_foreign(&self, sender: &impl Sender, has_origin: bool) -> bool {
         let has_allowed_origin = match &self.allowed_origins {
             AllowedOrigins::Any => true,
             AllowedOrigins::LocalAnd(further) => {
-                !summary.has_origin || origin::has_allowed_origin(headers, further)
+                !has_origin || origin::has_allowed_origin(sender, further)
             }
         };
-        !has_allowed_origin || (self.local_only && !origin::has_local_host(headers))
+        !has_allowed_origin || (self.local_only && !origin::has_local_host(sender))
     }
 
     #[cold]
-    fn refuse_foreign(&self, connection: &Connection, request: &Request) -> Problem {
-        audit::rejected(connection, Code::ForbiddenOrigin, || audit_entry(request));
+    fn foreign_refusal(&self) -> Problem {
         let advice = if self.local_only {
             "`dev` and `demo` accept only a local `host` and `origin`; \
              for clients in other containers or on other machines, run `starcite serve`"
@@ -321,17 +364,26 @@ impl Router {
         reply.await.unwrap_or_else(|problem| streams::refusal(&problem))
     }
 
-    /// Authenticates a request.
-    async fn client<'a>(
+    /// Authenticates a request that hyper has read.
+    fn client<'a>(
         &'a self,
         connection: &'a Connection,
         request: &Request,
         is_older_api: bool,
+    ) -> impl Future<Output = Result<Client<'a>, Problem>> {
+        self.authenticate(connection, Head::of(request), is_older_api, || audit_entry(request))
+    }
+
+    async fn authenticate<'a>(
+        &'a self,
+        connection: &'a Connection,
+        head: Head<'_>,
+        is_older_api: bool,
+        describe: impl FnOnce() -> Entry,
     ) -> Result<Client<'a>, Problem> {
-        let caller = self.shared.caller(connection, request, is_older_api).await;
-        let caller = caller.inspect_err(|problem| {
-            audit::rejected(connection, problem.code(), || audit_entry(request));
-        })?;
+        let caller = self.shared.caller(connection, head, is_older_api).await;
+        let caller =
+            caller.inspect_err(|problem| audit::rejected(connection, problem.code(), describe))?;
         Ok(Client { connection, shared: &self.shared, caller })
     }
 }

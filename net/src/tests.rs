@@ -3,6 +3,7 @@
 
 mod allocations;
 mod delegated;
+mod direct;
 mod follow;
 mod health;
 mod lending;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::HeaderMap;
-use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use model::error::{Code, Refusal};
 use model::limits::{
     BODIES_BYTES_MAX, BODY_BYTES_MAX, BODY_BYTES_PER_SECOND, BODY_BYTES_SMALL, BODY_SECONDS,
@@ -21,10 +21,10 @@ use runtime::rt;
 use serde_json::Value;
 
 use crate::link::Link;
-use crate::multipart;
 use crate::params::{self, Params};
 use crate::problem::{Excerpt, Problem};
 use crate::request_body::RequestBody;
+use crate::{headers, multipart};
 
 /// The most bytes that large bodies from one address may take of the memory for all bodies; the
 /// rest is for other clients.
@@ -50,15 +50,31 @@ pub enum Form {
     Multipart(String),
 }
 
+impl Form {
+    /// The format that a `content-type` names.
+    ///
+    /// # Errors
+    /// `UnsupportedMediaType`.
+    #[inline]
+    pub(crate) fn of(content_type: Option<&[u8]>) -> Result<Form, Problem> {
+        match content_type {
+            // A header without a value counts as absent. The usual value needs no parsing.
+            None | Some(b"" | b"application/json") => Ok(Form::Json),
+            Some(value) => parse_form(value),
+        }
+    }
+}
+
 /// Determines the format from the headers.
 ///
 /// # Errors
 /// `UnsupportedMediaType`.
 pub fn form(headers: &HeaderMap) -> Result<Form, Problem> {
-    // A header without a value counts as absent. The usual value needs no parsing.
-    let value = headers.get(CONTENT_TYPE).filter(|it| !it.is_empty() && *it != "application/json");
-    let Some(value) = value else { return Ok(Form::Json) };
-    let value = value.to_str().map_err(|_| Code::UnsupportedMediaType)?;
+    Form::of(headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes))
+}
+
+fn parse_form(content_type: &[u8]) -> Result<Form, Problem> {
+    let value = headers::text(content_type).ok_or(Code::UnsupportedMediaType)?;
     let (kind, parameters) = value.split_once(';').unwrap_or((value, ""));
     let kind = kind.trim().to_ascii_lowercase();
     let unsupported =
@@ -170,6 +186,11 @@ impl Share<'_> {
         self.bodies.bytes.set(all);
         self.bytes = own;
         Ok(())
+    }
+
+    /// The same for a request that stays small.
+    pub(crate) fn grow_small(&mut self, bytes: usize) {
+        self.grow(bytes).expect("a small body always gets memory");
     }
 
     /// Its bytes.

@@ -1,5 +1,7 @@
 //! One connection as its requests see it, and the [`Handler`] that responds to them.
 
+pub mod direct;
+
 use std::any::Any;
 use std::cell::{Cell, OnceCell};
 use std::fmt;
@@ -10,6 +12,7 @@ use hyper::{Method, Request};
 use model::ids::SessionId;
 
 use crate::compress;
+use crate::connection::direct::{DirectReply, DirectRequest};
 use crate::link::{Link, Overdue};
 use crate::reply::Reply;
 use crate::request_body::RequestBody;
@@ -18,6 +21,9 @@ use crate::socket::Socket;
 
 /// Responds to the requests of one core's connections.
 pub trait Handler: 'static {
+    /// What the path of a [`direct`] request names.
+    type DirectRoute;
+
     fn server(&self) -> &Rc<Server>;
 
     /// The request is boxed, since each future on its way would otherwise have room for two copies.
@@ -26,6 +32,17 @@ pub trait Handler: 'static {
         connection: &Connection,
         request: Box<Request<RequestBody>>,
     ) -> impl Future<Output = Reply>;
+
+    /// The route of a `POST` to this path, if it may take the direct path.
+    fn direct_route(&self, connection: &Connection, path: &str) -> Option<Self::DirectRoute>;
+
+    /// Responds exactly as [`Handler::respond`] would to the same request.
+    fn respond_directly(
+        &self,
+        connection: &Connection,
+        route: Self::DirectRoute,
+        request: DirectRequest,
+    ) -> impl Future<Output = DirectReply>;
 
     /// The session that a request appends to or follows. A new connection moves to the core that
     /// hosts it.

@@ -2,16 +2,62 @@
 
 pub mod trace;
 
-use hyper::header::{
-    ACCEPT, ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH,
-    CONTENT_TYPE, HOST, HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
-    ORIGIN, UPGRADE, USER_AGENT,
-};
+use hyper::header::{ACCEPT, HeaderMap, HeaderName, UPGRADE};
 use hyper::{Request, Version};
 
-use self::trace::{REQUEST_ID, TRACEPARENT};
-
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+
+/// What a header means for a request to any route. Both paths of a request take it from here, so a
+/// header that an append must obey needs a role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Host,
+    Origin,
+    Authorization,
+    Accept,
+    ContentType,
+    ContentEncoding,
+    ContentLength,
+    Connection,
+    /// It changes how or when the next bytes are read.
+    Framing,
+    /// It says when the request must have no effect.
+    Condition,
+    TraceParent,
+    RequestId,
+    Other,
+}
+
+impl Role {
+    /// The role of a valid name, in any case.
+    #[inline(always)]
+    pub(crate) fn of(name: &str) -> Role {
+        // In a valid name, the added bit makes only capitals into letters or hyphens. Without an
+        // early exit, the compiler compares many bytes at once.
+        macro_rules! is {
+            ($($known:literal)|+) => {
+                $((name.len() == $known.len() && name.bytes().zip($known.bytes())
+                    .fold(true, |all, (byte, known)| all & (byte | 0x20 == known))))||+
+            };
+        }
+        match () {
+            () if is!("host") => Role::Host,
+            () if is!("origin") => Role::Origin,
+            () if is!("authorization") => Role::Authorization,
+            () if is!("accept") => Role::Accept,
+            () if is!("content-type") => Role::ContentType,
+            () if is!("content-encoding") => Role::ContentEncoding,
+            () if is!("content-length") => Role::ContentLength,
+            () if is!("connection") => Role::Connection,
+            () if is!("transfer-encoding" | "expect" | "upgrade") => Role::Framing,
+            () if is!("if-match" | "if-none-match" | "if-unmodified-since") => Role::Condition,
+            () if is!("idempotency-key") => Role::Condition,
+            () if is!("traceparent") => Role::TraceParent,
+            () if is!("x-request-id") => Role::RequestId,
+            () => Role::Other,
+        }
+    }
+}
 
 /// What one pass over a request's headers shows. Each lookup would cost about as much.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,17 +82,19 @@ impl Summary {
         let (mut hosts, mut has_other_accept, mut has_other_content) = (0, false, false);
         let (mut has_trace, mut has_condition, mut has_origin) = (false, false, false);
         for (name, value) in request.headers() {
-            match *name {
-                HOST => hosts += 1,
-                ACCEPT => has_other_accept |= value != "*/*" && value != "application/json",
-                CONTENT_TYPE => has_other_content |= value != "application/json",
-                CONTENT_ENCODING => has_other_content = true,
-                ORIGIN => has_origin = true,
-                IF_MATCH | IF_NONE_MATCH | IF_UNMODIFIED_SINCE => has_condition = true,
-                // The usual headers are not compared with the names below.
-                ACCEPT_ENCODING | AUTHORIZATION | CONNECTION | CONTENT_LENGTH | USER_AGENT => {}
-                _ if *name == IDEMPOTENCY_KEY => has_condition = true,
-                _ => has_trace |= *name == TRACEPARENT || *name == REQUEST_ID,
+            match Role::of(name.as_str()) {
+                Role::Host => hosts += 1,
+                Role::Accept => has_other_accept |= !is_usual_accept(value.as_bytes()),
+                Role::ContentType => has_other_content |= value != "application/json",
+                Role::ContentEncoding => has_other_content = true,
+                Role::Origin => has_origin = true,
+                Role::Condition => has_condition = true,
+                Role::TraceParent | Role::RequestId => has_trace = true,
+                Role::Authorization
+                | Role::ContentLength
+                | Role::Connection
+                | Role::Framing
+                | Role::Other => {}
             }
         }
         let names_one_host = hosts == 1 || (hosts == 0 && request.version() == Version::HTTP_10);
@@ -59,6 +107,17 @@ impl Summary {
             has_origin,
         }
     }
+}
+
+/// Whether a value of `accept` takes JSON and wants no events, which needs no parser to see.
+#[inline]
+pub(crate) fn is_usual_accept(value: &[u8]) -> bool {
+    value == b"*/*" || value == b"application/json"
+}
+
+/// A header's value, unless it has bytes beyond ASCII.
+pub fn text(value: &[u8]) -> Option<&str> {
+    str::from_utf8(value).ok().filter(|text| text.is_ascii())
 }
 
 /// Whether the client takes JSON, which it need not say.

@@ -1,9 +1,11 @@
 //! HTTP/1.1 for one connection. hyper implements the protocol. This module drives it, applies the
-//! connection's deadlines, and passes it over while a body has the socket ([`crate::lending`]).
+//! connection's deadlines, and passes it over while a body or the [`direct`] path has the socket
+//! ([`crate::lending`]).
 //!
 //! hyper accepts chunked encoding together with a length, repeated equal lengths, and bare line
 //! feeds. RFC 9112 allows a refusal, but each such request has an unambiguous end.
 
+mod direct;
 mod probe;
 
 use std::cell::{Cell, RefCell};
@@ -20,9 +22,10 @@ use hyper::service::service_fn;
 use model::limits::{HEAD_BYTES_MAX, HEADERS_MAX};
 
 use crate::connection::{Connection, Ended, Handler};
+use crate::http1::direct::{Direct, Exit};
 use crate::http1::probe::Probe;
 use crate::lending::Lender;
-use crate::link::Overdue;
+use crate::link::{Link, Overdue};
 use crate::reply::{Body, Reply};
 use crate::request_body::RequestBody;
 use crate::socket::Socket;
@@ -55,8 +58,8 @@ pub(crate) async fn serve(
         if request.method().is_safe() && request.body().is_end_stream() {
             is_reading.set(true);
             connection.link.long_poll_begins();
-        } else if connection.link.follows_pause(runtime::rt::poll_began()) && socket.has_hung_up() {
-            connection.link.abandon();
+        } else {
+            abandon_if_stale(&connection.link, socket);
         }
         let takes_chunks = request.version() == Version::HTTP_11;
         let request = Box::new(request.map(|body| RequestBody::of_http1(body, lender)));
@@ -76,6 +79,7 @@ pub(crate) async fn serve(
                 connection.link.is_idle_since(connection.link.now());
             }
             is_reading.set(false);
+            lender.on_response();
             if let Body::Streamed(body) = reply.body_mut() {
                 // A tail lasts for hours, and does not keep the room that its handler needed.
                 responder.handler.take();
@@ -95,6 +99,8 @@ pub(crate) async fn serve(
         .half_close(true)
         .header_read_timeout(None)
         .serve_connection(transport, service);
+    let respond = |route, request| handler.respond_directly(connection, route, request);
+    let mut direct = Direct::new(&**handler, respond, connection, socket, lender);
     let (link, mut told, mut is_done, mut is_unused) = (&connection.link, false, false, false);
     let may_leave =
         || connection.must_end() && (link.is_used() || connection.server.ends_unused.get());
@@ -106,12 +112,19 @@ pub(crate) async fn serve(
             return Poll::Ready(Err(connection.timed_out(late)));
         }
         let mut polls = 0;
+        direct.begin_turn();
         loop {
-            let needs_hyper = !is_done
-                && match lender.is_uploading() {
-                    true => responder.poll_alone(cx).is_ready(),
-                    false => lender.poll_events(cx).is_ready(),
-                };
+            let needs_hyper = if is_done {
+                false
+            } else if lender.is_direct() {
+                let exit = direct.poll(cx);
+                is_done = exit == Poll::Ready(Exit::Close);
+                exit == Poll::Ready(Exit::ToHyper)
+            } else if lender.is_uploading() {
+                responder.poll_alone(cx).is_ready()
+            } else {
+                lender.poll_events(cx).is_ready()
+            };
             if needs_hyper {
                 if let Poll::Ready(outcome) = protocol.poll_without_shutdown(cx) {
                     is_done = true;
@@ -119,6 +132,10 @@ pub(crate) async fn serve(
                         // hyper's own response to a request that is not HTTP must still be flushed.
                         tracing::debug!(%error, "a connection broke");
                     }
+                }
+                // Only a read of the direct path makes the client's next bytes wake this task.
+                if lender.is_direct() {
+                    continue;
                 }
                 // hyper hands over one part in each poll, and wakes this task for the next one.
                 polls += 1;
@@ -141,8 +158,11 @@ pub(crate) async fn serve(
                 Poll::Ready(Ok(()))
                     if is_reading.get() && link.has_finished() && probe.advance(socket, cx) => {}
                 // A response that was written in this turn carried `connection: close` and ended
-                // the protocol. So a connection that is idle here was idle before this turn.
-                Poll::Ready(Ok(())) | Poll::Pending if !told && may_leave() => {
+                // the protocol. So a connection that is idle here was idle before this turn. The
+                // direct path finishes its request, or returns the socket to hyper.
+                Poll::Ready(Ok(())) | Poll::Pending
+                    if !told && may_leave() && !lender.is_direct() =>
+                {
                     told = true;
                     is_unused = link.is_idle();
                     Pin::new(&mut protocol).graceful_shutdown();
@@ -158,6 +178,14 @@ pub(crate) async fn serve(
             Ended::Done([protocol.into_parts().read_buf, lender.take_unread()].concat().into())
         }
         Err(ended) => ended,
+    }
+}
+
+/// Marks a change as [abandoned](Link::is_abandoned) if its client left during a pause of the core.
+#[inline]
+fn abandon_if_stale(link: &Link, socket: &Socket) {
+    if link.follows_pause(runtime::rt::poll_began()) && socket.has_hung_up() {
+        link.abandon();
     }
 }
 

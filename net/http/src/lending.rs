@@ -1,14 +1,18 @@
 //! Lends the socket of a connection with HTTP/1.1 to a body, so that a token passes hyper neither
-//! on its way in ([`upload`]) nor on its way out ([`events`]).
+//! on its way in ([`upload`]) nor on its way out ([`events`]). Between requests, the direct path
+//! has the socket.
 //!
-//! hyper still reads and writes every head, and decides on keep-alive and `100 Continue`. It sees a
-//! lent upload as an empty chunked body, and lent events as a pause between two chunks.
+//! hyper still reads and writes the heads of lent bodies, and decides on keep-alive and
+//! `100 Continue`. It sees a lent upload as an empty chunked body, lent events as a pause between
+//! two chunks, and direct requests as a silent client.
 //!
 //! # Invariants
 //! - `whole-body`: an upload is lent only if hyper has read no byte of it.
+//! - `between-requests`: the direct path reads only while hyper is idle and has no [`backlog`].
 //! - `in-order`: hyper is passed over only while it has no bytes to write.
 //! - `closed-after-error`: after a framing error, hyper reads nothing more.
 
+mod backlog;
 pub(crate) mod events;
 pub(crate) mod upload;
 
@@ -22,6 +26,7 @@ use bytes::{Buf, Bytes};
 use hyper::rt::{Read, ReadBufCursor, Write};
 
 use crate::chunks::{Decoder, LAST_CHUNK};
+use crate::lending::backlog::Backlog;
 use crate::link::Link;
 use crate::socket::{READ_BYTES, Socket};
 
@@ -30,14 +35,15 @@ use crate::socket::{READ_BYTES, Socket};
 pub(crate) struct Lender {
     socket: Socket,
     link: Rc<Link>,
-    /// Bytes after a head or an upload that were read with it.
+    /// Bytes that were read from the socket, and that their reader has left.
     unread: RefCell<Bytes>,
     reader: Cell<Reader>,
+    backlog: Cell<Backlog>,
     decoder: RefCell<Decoder>,
     events: RefCell<Option<events::Events>>,
     /// Whether the last bytes that hyper read had one blank line, at their end.
     is_at_head_end: Cell<bool>,
-    /// Whether hyper has flushed since it last got something to write for a lent body.
+    /// Whether hyper has flushed since it last wrote, or got something to write for a lent body.
     is_flushed: Cell<bool>,
     is_body_abandoned: Cell<bool>,
 }
@@ -45,6 +51,8 @@ pub(crate) struct Lender {
 /// Who reads the socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reader {
+    /// The direct path, once hyper has flushed.
+    Direct,
     Hyper,
     /// The upload, once hyper asks for the body. Until then hyper may owe a `100 Continue`.
     Promised,
@@ -69,7 +77,8 @@ impl Lender {
             socket: socket.clone(),
             link: Rc::clone(link),
             unread: RefCell::default(),
-            reader: Cell::new(Reader::Hyper),
+            reader: Cell::new(Reader::Direct),
+            backlog: Cell::new(Backlog::Empty),
             decoder: RefCell::default(),
             events: RefCell::default(),
             is_at_head_end: Cell::new(false),
@@ -82,6 +91,32 @@ impl Lender {
     /// Whether an upload has the socket, so that hyper has nothing to do.
     pub(crate) fn is_uploading(&self) -> bool {
         self.reader.get() == Reader::Upload && self.is_flushed.get()
+    }
+
+    /// Whether the direct path has the socket, so that hyper has nothing to do.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.reader.get() == Reader::Direct && self.is_flushed.get()
+    }
+
+    /// Ends the direct path's use of the socket, until hyper has served a request.
+    pub(crate) fn return_to_hyper(&self) {
+        assert_eq!(self.reader.replace(Reader::Hyper), Reader::Direct);
+        self.backlog.set(Backlog::Unknown);
+    }
+
+    /// Makes the last bytes that were taken the next ones again.
+    pub(crate) fn put_back(&self, bytes: Bytes) {
+        assert!(self.unread.replace(bytes).is_empty(), "no later bytes were read");
+    }
+
+    /// Records that hyper has parsed a head, and how many bytes it will read as the body.
+    pub(crate) fn on_request(&self, body_bytes: Option<u64>) {
+        self.backlog.update(|backlog| backlog.on_request(body_bytes));
+    }
+
+    /// Records that hyper gets the response to that request.
+    pub(crate) fn on_response(&self) {
+        self.backlog.update(Backlog::on_response);
     }
 
     /// Records that a handler has dropped its request's body before the end.
@@ -101,7 +136,8 @@ impl Lender {
 
     /// Passes at most `most` bytes to `take`; none at the end of the stream. `take` returns how
     /// many it has used, and the others come again.
-    fn poll_take(
+    #[inline]
+    pub(crate) fn poll_take(
         &self,
         cx: &mut Context<'_>,
         most: usize,
@@ -142,14 +178,19 @@ impl Lender {
     }
 
     /// The beginning of `bytes` that hyper gets now. What may be a head's first chunk is held back.
-    fn before_chunks<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
-        // A request that has come with its whole JSON body needs no search. If the brace ends a
-        // part of a chunk instead, hyper keeps that upload.
-        let may_be_upload = self.link.awaits_head() && !bytes.ends_with(b"}");
-        let end = if may_be_upload { blank_line_end(bytes) } else { None };
-        let end = end.filter(|end| bytes.get(*end).is_none_or(u8::is_ascii_hexdigit));
-        self.is_at_head_end.set(end.is_some());
-        &bytes[..end.unwrap_or(bytes.len())]
+    fn give_to_hyper<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
+        let backlog = self.backlog.get();
+        let may_end_head = self.link.awaits_head() && !backlog.covers(bytes.len());
+        let end = if may_end_head { blank_line_end(bytes) } else { None };
+
+        // A request that has come with its whole JSON body stays whole. If the brace ends a part of
+        // a chunk instead, hyper keeps that upload.
+        let may_be_chunk = |end: &usize| bytes.get(*end).is_none_or(u8::is_ascii_hexdigit);
+        let cut = end.filter(|end| may_be_chunk(end) && !bytes.ends_with(b"}"));
+        self.is_at_head_end.set(cut.is_some());
+        let given = &bytes[..cut.unwrap_or(bytes.len())];
+        self.backlog.set(backlog.on_read(given.len(), end));
+        given
     }
 }
 
@@ -176,8 +217,14 @@ impl Read for Transport {
             ready!(lender.poll_decode(cx, |_| {}));
         }
         match lender.reader.get() {
+            // The connection's task polls the direct path instead.
+            Reader::Direct => Poll::Pending,
+            Reader::Hyper if lender.backlog.get() == Backlog::Empty => {
+                lender.reader.set(Reader::Direct);
+                Poll::Pending
+            }
             Reader::Hyper => lender.poll_take(cx, into.remaining(), |bytes| {
-                let given = lender.before_chunks(bytes);
+                let given = lender.give_to_hyper(bytes);
                 into.put_slice(given);
                 given.len()
             }),
@@ -206,6 +253,7 @@ impl Write for Transport {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.lender.is_flushed.set(false);
         Pin::new(&mut self.socket).poll_write(cx, bytes)
     }
 
@@ -218,6 +266,7 @@ impl Write for Transport {
         cx: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.lender.is_flushed.set(false);
         Pin::new(&mut self.socket).poll_write_vectored(cx, pieces)
     }
 

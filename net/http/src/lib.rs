@@ -3,7 +3,8 @@
 //!
 //! In reading order: [`accept`] serves connections with the state in [`server`]; [`link`] has their
 //! deadlines; [`body`] and [`params`] read requests; [`reply`], [`sse`] and [`ws`] write responses;
-//! [`problem`] is a refusal; [`meters`] counts, and renders the metrics of the process.
+//! [`problem`] is a refusal; [`connection::direct`] has the requests that bypass hyper;
+//! [`meters`] counts, and renders the metrics of the process.
 //!
 //! # Invariants
 //! - `bounded`: heads, bodies, parameters, connections, and the bytes that a tail buffers for its
@@ -38,6 +39,7 @@ mod socket;
 pub mod sse;
 pub mod ws;
 
+pub use connection::direct::{DirectReply, DirectRequest};
 pub use connection::{Connection, Handler};
 pub use link::Link;
 pub use meters::TailClosed;

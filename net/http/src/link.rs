@@ -243,8 +243,13 @@ impl Link {
     /// Bytes were read from the socket.
     pub(crate) fn has_read(&self) {
         if let Phase::Idle(_) = self.phase.get() {
-            self.phase.set(Phase::Head(self.now()));
+            self.head_begins();
         }
+    }
+
+    /// The connection waits for the rest of a head from now on.
+    pub(crate) fn head_begins(&self) {
+        self.phase.set(Phase::Head(self.now()));
     }
 
     /// The socket accepted bytes.

@@ -6,27 +6,43 @@
 use std::net::IpAddr;
 
 use hyper::HeaderMap;
-use hyper::header::{HOST, ORIGIN};
+use hyper::header::{HOST, HeaderValue, ORIGIN};
 use hyper::http::uri::Authority;
 
+/// The headers that say from where a request comes, whichever path it has taken.
+pub trait Sender {
+    fn hosts(&self) -> impl Iterator<Item = &[u8]>;
+
+    fn origins(&self) -> impl Iterator<Item = &[u8]>;
+}
+
+impl Sender for HeaderMap {
+    fn hosts(&self) -> impl Iterator<Item = &[u8]> {
+        self.get_all(HOST).into_iter().map(HeaderValue::as_bytes)
+    }
+
+    fn origins(&self) -> impl Iterator<Item = &[u8]> {
+        self.get_all(ORIGIN).into_iter().map(HeaderValue::as_bytes)
+    }
+}
+
 /// Whether a request calls the server by a name of the client's own machine.
-pub fn has_local_host(headers: &HeaderMap) -> bool {
-    let mut hosts = headers.get_all(HOST).iter();
-    hosts.all(|host| is_usual(host.as_bytes()) || host.to_str().is_ok_and(is_loopback))
+pub fn has_local_host(sender: &impl Sender) -> bool {
+    sender.hosts().all(|host| is_usual(host) || str::from_utf8(host).is_ok_and(is_loopback))
 }
 
 /// Whether a request comes from a program, which sends no origin, or from a page of the client's
 /// own machine, of this server, or of one of the `further` origins.
-pub fn has_allowed_origin(headers: &HeaderMap, further: &[Box<str>]) -> bool {
-    let mut origins = headers.get_all(ORIGIN).iter();
-    origins.all(|origin| origin.to_str().is_ok_and(|origin| is_allowed(origin, headers, further)))
+pub fn has_allowed_origin(sender: &impl Sender, further: &[Box<str>]) -> bool {
+    sender.origins().all(|origin| is_allowed(origin, sender.hosts().next(), further))
 }
 
 #[inline(never)]
-fn is_allowed(origin: &str, headers: &HeaderMap, further: &[Box<str>]) -> bool {
+fn is_allowed(origin: &[u8], host: Option<&[u8]>, further: &[Box<str>]) -> bool {
+    let Some(origin) = str::from_utf8(origin).ok().filter(|it| it.is_ascii()) else { return false };
     // Any site can make a page whose origin is `null`.
     let Some((_, site)) = origin.split_once("://") else { return false };
-    headers.get(HOST).is_some_and(|host| host.as_bytes().eq_ignore_ascii_case(site.as_bytes()))
+    host.is_some_and(|host| host.eq_ignore_ascii_case(site.as_bytes()))
         || is_loopback(site)
         || further.iter().any(|allowed| allowed.eq_ignore_ascii_case(origin))
 }

@@ -244,15 +244,21 @@ pub fn last(mut reply: Reply, with_body: bool) -> Vec<u8> {
     end_connection(&mut reply);
     let (parts, body) = reply.into_parts();
     let content = content(body);
+    let mut bytes = begin_head(&parts);
+    bytes.extend_from_slice(format!("content-length: {}\r\n\r\n", content.len()).as_bytes());
+    if with_body {
+        bytes.extend_from_slice(&content);
+    }
+    bytes
+}
+
+/// The status line and the headers as HTTP/1.1. Further headers may follow.
+pub(crate) fn begin_head(parts: &Parts) -> Vec<u8> {
     let mut bytes = format!("HTTP/1.1 {}\r\n", parts.status).into_bytes();
     for (name, value) in &parts.headers {
         for part in [name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"] {
             bytes.extend_from_slice(part);
         }
-    }
-    bytes.extend_from_slice(format!("content-length: {}\r\n\r\n", content.len()).as_bytes());
-    if with_body {
-        bytes.extend_from_slice(&content);
     }
     bytes
 }

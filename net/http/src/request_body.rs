@@ -43,8 +43,14 @@ impl RequestBody {
     #[inline]
     pub(crate) fn of_http1(incoming: Incoming, lender: &Rc<Lender>) -> RequestBody {
         RequestBody(match LentUpload::new(lender, incoming) {
-            Ok(upload) => Source::Socket(Box::new(upload)),
-            Err(incoming) => Source::Hyper(incoming, Rc::clone(lender)),
+            Ok(upload) => {
+                lender.on_request(Some(0));
+                Source::Socket(Box::new(upload))
+            }
+            Err(incoming) => {
+                lender.on_request(incoming.size_hint().exact());
+                Source::Hyper(incoming, Rc::clone(lender))
+            }
         })
     }
 

@@ -119,7 +119,7 @@ impl Server {
         Socket::new(wire, Rc::clone(link), self.scratch.clone())
     }
 
-    /// The `date` of a response over HTTP/2. hyper dates its own responses.
+    /// The `date` of a response over HTTP/2 or on the direct path. hyper dates its own responses.
     pub(crate) fn date(&self) -> HeaderValue {
         let now = SystemTime::now();
         let second = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();

@@ -334,13 +334,25 @@ impl Socket {
     /// Copies slices to the write buffer if it has room for all. Returns whether it had.
     #[inline]
     pub(crate) fn try_gather<const N: usize>(&self, pieces: [&[u8]; N]) -> bool {
-        let mut gathered = self.0.gathered.borrow_mut();
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
-        let fits = gathered.len() + bytes <= GATHER_BYTES;
+        let fits = self.0.gathered.borrow().len() + bytes <= GATHER_BYTES;
         if fits {
-            pieces.iter().for_each(|piece| gathered.extend_from_slice(piece));
+            self.gather_all(pieces);
         }
         fits
+    }
+
+    /// Whether the write buffer is below its bound.
+    pub(crate) fn has_room(&self) -> bool {
+        self.0.gathered.borrow().len() < GATHER_BYTES
+    }
+
+    /// Copies slices to the write buffer. One short response may exceed the buffer's bound, if the
+    /// buffer [had room](Socket::has_room) when its request began.
+    #[inline]
+    pub(crate) fn gather_all<const N: usize>(&self, pieces: [&[u8]; N]) {
+        let mut gathered = self.0.gathered.borrow_mut();
+        pieces.iter().for_each(|piece| gathered.extend_from_slice(piece));
     }
 
     /// Copies slices to the write buffer as far as there is room.
@@ -349,9 +361,9 @@ impl Socket {
         cx: &mut Context<'_>,
         pieces: impl Iterator<Item = &'a [u8]>,
     ) -> Poll<io::Result<usize>> {
-        if GATHER_BYTES <= self.0.gathered.borrow().len() {
+        if !self.has_room() {
             let flushed = self.poll_flush_gathered(cx)?;
-            if flushed.is_pending() && GATHER_BYTES <= self.0.gathered.borrow().len() {
+            if flushed.is_pending() && !self.has_room() {
                 self.0.is_full.set(true);
                 return Poll::Pending;
             }

@@ -61,7 +61,7 @@ use crate::identity::Identity;
 pub use backend::{BackendRequest, BackendTokens};
 pub use gate::Auth;
 pub(crate) use gate::Gate;
-pub(crate) use head::Head;
+pub use head::Head;
 pub use model::claims::Scope;
 
 /// How a caller was authenticated.

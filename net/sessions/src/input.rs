@@ -69,13 +69,21 @@ impl Input {
             Err(Code::RequestTimeout) => meters.timed_out(Overdue::Handler),
             Ok(_) | Err(_) => {}
         }
-        let raw = read?;
-        let Some(pairs) = body::pairs(&form, &raw)? else {
-            return Ok(Input { body: raw, query, says_patch: false });
+        Ok(Input { query, ..Input::of_body(&form, read?, form_bytes_max)? })
+    }
+
+    /// The parameters of a request without a query string, whose body was read.
+    ///
+    /// # Errors
+    /// `InvalidParameters` or `PayloadTooLarge`, for a form.
+    #[inline]
+    pub fn of_body(form: &Form, raw: Bytes, form_bytes_max: usize) -> Result<Input, Problem> {
+        let Some(pairs) = body::pairs(form, &raw)? else {
+            return Ok(Input { body: raw, query: None, says_patch: false });
         };
         let method = pairs.get("_method").and_then(Value::as_str);
         let says_patch = method.is_some_and(|method| method.eq_ignore_ascii_case("PATCH"));
-        Ok(Input { body: body::form_as_json(pairs, form_bytes_max)?, query, says_patch })
+        Ok(Input { body: body::form_as_json(pairs, form_bytes_max)?, query: None, says_patch })
     }
 
     /// The fields, each as its JSON text.

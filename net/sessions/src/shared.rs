@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http::meters::exposition::Exposition;
 use http::server::Server;
-use http::{Connection, Problem, Request};
+use http::{Connection, Problem};
 use model::config::Secret;
 use model::ids::SessionId;
 use model::metric::Metric;
@@ -70,7 +70,7 @@ impl Shared {
     pub async fn caller(
         &self,
         connection: &Connection,
-        request: &Request,
+        head: Head<'_>,
         is_older_api: bool,
     ) -> Result<Rc<Caller>, Problem> {
         // A client without valid credentials gets no place in the reserve.
@@ -80,12 +80,12 @@ impl Shared {
             }
         };
         if !self.gate.takes_tokens() || is_older_api {
-            api_key::check(self.api_key.as_ref(), request).inspect_err(|_| dismiss())?;
+            api_key::check(self.api_key.as_ref(), head).inspect_err(|_| dismiss())?;
         }
         let caller = if self.gate.takes_tokens() && is_older_api && self.api_key.is_some() {
             self.gate.key_holder()
         } else {
-            self.gate.admit(connection, Head::of(request)).await.inspect_err(|_| dismiss())?
+            self.gate.admit(connection, head).await.inspect_err(|_| dismiss())?
         };
         if let Some(account) = &caller.account {
             account.admit(connection)?;

@@ -20,13 +20,14 @@ use sessions::{Client, Input, event, input, life, render};
 use crate::native::Read;
 use crate::native::names::DECLARED;
 
-/// Sends the append at once. A future that held the input and the command would copy both.
+/// Sends the append at once, and returns the body of its [`reply::receipt`]. A future that held the
+/// input and the command would copy both.
 #[inline]
 pub(super) fn append(
     client: &Client<'_>,
     session: SessionId,
     input: Read,
-) -> impl Future<Output = Handled> {
+) -> impl Future<Output = Result<Bytes, Problem>> {
     let mut sent = input.and_then(|input| {
         let (call, payloads) =
             read(client, session, &input).map_err(|problem| input.explain(problem))?;
@@ -40,7 +41,7 @@ pub(super) fn append(
             Err(problem) => Err(problem.clone()),
         };
         client.meters().ingested(Operation::AppendEvent, &outcome);
-        Poll::Ready(outcome.map(reply::receipt))
+        Poll::Ready(outcome)
     })
 }
 

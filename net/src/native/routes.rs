@@ -7,12 +7,13 @@ pub(crate) mod stream;
 use http::body::EVENT_FORM_BYTES_MAX;
 use http::headers::Summary;
 use http::reply::Content;
-use http::{Handled, Request};
+use http::{Handled, Request, reply};
+use hyper::Method;
 use model::command::SetHidden;
 use model::ending::Close;
 use model::error::Code;
 use sessions::openapi::{Details, from_to, parameter};
-use sessions::{Client, Input, Route};
+use sessions::{Client, Input, Route, route};
 
 use crate::native::openapi::{
     deletion_parameters, event_stream_parameters, exclude_types, join, join_across, join_ignore,
@@ -64,6 +65,13 @@ sessions::routes! {
     IssueToken POST "/v1/auth/issue" Token TokenIssue "Sign a token for a user or an agent";
 }
 
+/// The route of a `POST`, if it is a valid append.
+#[inline]
+pub(crate) fn find_append(path: &str) -> Option<Route<Operation>> {
+    const _: () = assert!(matches!(ROUTES[0].operation, Operation::AppendEvents));
+    route::find(&ROUTES[..1], &Method::POST, path)?.ok()
+}
+
 /// Calls the handler of a request that its caller may send.
 pub(super) async fn handle(
     client: &Client<'_>,
@@ -86,7 +94,7 @@ pub(super) async fn handle(
             let input =
                 Input::read_within(connection, request, summary, EVENT_FORM_BYTES_MAX).await;
             *content = Content::Receipt;
-            events::append(client, session, input).await
+            events::append(client, session, input).await.map(reply::receipt)
         }
         // All but an append is boxed: what is moved about with each request stays small.
         O::ListSessions | O::ReadEvents => Box::pin(page(client, route, &request)).await,

@@ -7,6 +7,7 @@ use hyper::Method;
 use model::error::Code;
 use model::limits::SUBSCRIPTION_TEXT_BYTES_MAX;
 use sessions::audit::{Actor, Entry};
+use sessions::auth::Head;
 use sessions::openapi::{Details, reference};
 use sessions::route::{Match, resolve};
 use sessions::{Client, audit};
@@ -77,7 +78,7 @@ async fn handle(
         };
         return control.report(id, wake, row.operation == O::ReleaseWork, request).await;
     }
-    let caller = shared.caller(connection, &request, false).await;
+    let caller = shared.caller(connection, Head::of(&request), false).await;
     let caller =
         caller.inspect_err(|problem| audit::rejected(connection, problem.code(), entry))?;
     let client = &Client { connection, shared, caller };

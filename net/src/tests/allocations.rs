@@ -16,7 +16,7 @@ use crate::Exposition;
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-const APPEND_ALLOCATIONS_MAX: usize = 19;
+const APPEND_ALLOCATIONS_MAX: usize = 12;
 const TOKEN_ALLOCATIONS_MAX: usize = 21;
 const OPENING_ALLOCATIONS_MAX: usize = 220;
 const SIDEBAR_ALLOCATIONS_MAX: usize = 210;

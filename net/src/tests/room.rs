@@ -12,4 +12,9 @@ fn a_request_under_way_takes_little_room() {
     // It was 12 KB once, and moving that took a fifth of the time of an append.
     let bytes = room(Router::respond);
     assert!(bytes <= 5_000, "{bytes} bytes");
+    fn direct_room<A, B, C, D, F: Future>(_: impl Fn(A, B, C, D) -> F) -> usize {
+        size_of::<F>()
+    }
+    let bytes = direct_room(Router::respond_directly);
+    assert!(bytes <= 5_000, "{bytes} bytes on the direct path");
 }

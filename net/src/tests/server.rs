@@ -7,7 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use model::config::{AllowedOrigins, AuthMode, ContextSettings, Estimator};
+use model::config::{AllowedOrigins, AuthMode, ContextSettings, Estimator, TokenSettings};
 use model::ids::{Placement, ShardId};
 use node::storage::layout::ShardDir;
 use node::{Cores, ListenerTask, Readiness, Settings, Stopper};
@@ -21,6 +21,7 @@ use shard::wal::Recovery;
 use tungstenite::client::IntoClientRequest;
 use tungstenite::{Message, WebSocket};
 
+use super::direct::{Paths, WatchedRouter};
 use crate::{
     Auth, ContextSockets, CoreListeners, Exposition, ListenerConfig, NodeChanges, Operator,
     ServerTls, Webhooks,
@@ -46,6 +47,7 @@ pub(super) struct Server {
     /// The operators' listener, if the server has one.
     pub(super) ops_address: Option<SocketAddr>,
     pub(super) stopper: Stopper,
+    pub(super) paths: Arc<Paths>,
     cores: Option<Cores>,
     _directory: TempDir,
 }
@@ -58,10 +60,12 @@ pub(super) struct Special {
     pub(super) exposition: Exposition,
     pub(super) operator: Option<Operator>,
     pub(super) auth: AuthMode,
+    pub(super) own_tokens: Option<TokenSettings>,
     pub(super) local_only: bool,
     pub(super) allowed_origins: AllowedOrigins,
     pub(super) idle: Duration,
     pub(super) tls: Option<ServerTls>,
+    pub(super) paths: Arc<Paths>,
 }
 
 impl Default for Special {
@@ -72,10 +76,12 @@ impl Default for Special {
             exposition: Exposition::off(),
             operator: None,
             auth: AuthMode::None,
+            own_tokens: None,
             local_only: false,
             allowed_origins: AllowedOrigins::LocalAnd(Vec::new()),
             idle: TIMEOUT,
             tls: None,
+            paths: Arc::default(),
         }
     }
 }
@@ -101,13 +107,19 @@ impl Server {
         let data_dir = directory.path().to_owned();
         let (tell, started) = sync_channel(1);
         let tell = Mutex::new(Some(tell));
+        let paths = Arc::clone(&special.paths);
         let task: ListenerTask = Arc::new(move |gateway| {
             let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
+            let own_tokens = special.own_tokens.as_ref();
+            let auth =
+                Auth::start(&special.auth, own_tokens, Default::default(), &data_dir).unwrap();
+            // No operator revokes a token here.
+            auth.callers.confirm_orders();
             let config = ListenerConfig {
                 listen: anywhere,
                 ops_listen: special.has_ops_listener.then_some(anywhere),
                 connections_max: special.connections_max,
-                auth: Auth::start(&special.auth, None, Default::default(), &data_dir).unwrap(),
+                auth,
                 drain: TIMEOUT,
                 contexts: ContextSettings {
                     contexts: Estimator::Chars4(1_000),
@@ -126,6 +138,7 @@ impl Server {
                 webhooks: Webhooks::default(),
             };
             let tell = tell.lock().unwrap().take().expect("one core opens its listeners");
+            let paths = Arc::clone(&special.paths);
             Box::pin(async move {
                 let listeners = CoreListeners::open(config).map_err(|error| error.to_string())?;
                 let start = Instant::now();
@@ -135,14 +148,14 @@ impl Server {
                 }
                 let addresses = (listeners.address().unwrap(), listeners.ops_address().unwrap());
                 tell.send((addresses, gateway.stopper())).unwrap();
-                listeners.serve(gateway).await;
+                listeners.serve_through(gateway, |router| WatchedRouter { router, paths }).await;
                 Ok(())
             })
         });
         let shard = fresh_shard(&settings);
         let cores = Cores::start(&settings, vec![(ShardId(0), shard)], task).unwrap();
         let ((address, ops_address), stopper) = started.recv_timeout(2 * TIMEOUT).unwrap();
-        Server { address, ops_address, stopper, cores: Some(cores), _directory: directory }
+        Server { address, ops_address, stopper, paths, cores: Some(cores), _directory: directory }
     }
 
     pub(super) fn connect(&self) -> Client {
@@ -252,6 +265,11 @@ impl Client {
     /// Sends bytes; errors are ignored, since the server may have closed the connection.
     pub(super) fn send(&mut self, bytes: impl AsRef<[u8]>) {
         let _ = self.stream.write_all(bytes.as_ref());
+    }
+
+    /// The same connection, for another thread that sends.
+    pub(super) fn writer(&self) -> Client {
+        Client { stream: Stream(self.stream.0.try_clone().unwrap()), buffer: Vec::new() }
     }
 
     pub(super) fn finish(&self) {

@@ -142,6 +142,20 @@ fn requests_and_tails_go_through_tls() {
 }
 
 #[test]
+fn appends_take_the_direct_path_through_tls() {
+    let files = Files::new();
+    let server = serve(&files.load());
+    let mut stream = connect(server.address, &files);
+    assert_eq!(ask(&mut stream, "POST", "/v1/sessions", r#"{"id":"s"}"#).0, 201);
+    let mut stream = connect(server.address, &files);
+    let append = "POST /v1/sessions/s/append HTTP/1.1\r\nhost: localhost\r\n\
+                  content-length: 25\r\n\r\n{\"type\":\"t\",\"payload\":{}}";
+    stream.write_all(append.repeat(3).as_bytes()).unwrap();
+    let (status, rest) = ask(&mut stream, "GET", "/v1/sessions/s", "");
+    assert_eq!((status, rest.matches("201 Created").count(), server.paths.direct()), (201, 2, 3));
+}
+
+#[test]
 fn a_client_may_read_as_slowly_as_without_tls() {
     let files = Files::new();
     let server = serve(&files.load());

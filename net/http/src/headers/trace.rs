@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use hyper::header::{Entry, HeaderMap, HeaderName, HeaderValue};
 use model::limits::AUDIT_FIELD_BYTES_MAX;
 
-pub(crate) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
-pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 thread_local! {
     static CURRENT: RefCell<Option<Rc<Trace>>> = const { RefCell::new(None) };
@@ -25,18 +25,26 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Removes the headers with the ids from a request. Invalid ones are ignored.
+    /// The ids in the values of `traceparent` and `x-request-id`. Invalid ones are ignored.
+    pub(crate) fn new(parent: Option<&[u8]>, request_id: Option<&[u8]>) -> Trace {
+        Trace {
+            trace_id: parent.and_then(trace_id_of).map(str::to_owned),
+            request_id: request_id.filter(|id| !id.is_empty()).map(bounded_text),
+        }
+    }
+
+    /// Removes the headers with the ids from a request.
     pub fn take(headers: &mut HeaderMap) -> Trace {
-        let mut trace_id = None;
+        let mut parent = None;
         if let Entry::Occupied(parents) = headers.entry(TRACEPARENT) {
             // Several headers are one list, which is no valid parent.
             let is_single = parents.iter().count() == 1;
-            let parent = parents.remove();
-            trace_id = trace_id_of(&parent).filter(|_| is_single).map(str::to_owned);
+            parent = Some(parents.remove()).filter(|_| is_single);
         }
 
-        let request_id = headers.remove(REQUEST_ID).filter(|id| !id.is_empty());
-        Trace { trace_id, request_id: request_id.as_ref().map(bounded_text) }
+        let request_id = headers.remove(REQUEST_ID);
+        let bytes = HeaderValue::as_bytes;
+        Trace::new(parent.as_ref().map(bytes), request_id.as_ref().map(bytes))
     }
 
     /// The ids of the request that runs on this thread.
@@ -91,9 +99,9 @@ impl<F> Drop for Traced<F> {
 }
 
 /// The trace id of a `traceparent` that is valid by W3C Trace Context.
-fn trace_id_of(parent: &HeaderValue) -> Option<&str> {
+fn trace_id_of(parent: &[u8]) -> Option<&str> {
     let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    let mut parts = parent.to_str().ok()?.split('-');
+    let mut parts = super::text(parent)?.split('-');
     let mut next = |digits| parts.next().filter(|it| it.len() == digits && it.bytes().all(is_hex));
     let version = next(2)?;
     let trace_id = next(32)?;
@@ -107,8 +115,8 @@ fn trace_id_of(parent: &HeaderValue) -> Option<&str> {
     is_valid.then_some(trace_id)
 }
 
-fn bounded_text(id: &HeaderValue) -> String {
-    let text = String::from_utf8_lossy(id.as_bytes());
+fn bounded_text(id: &[u8]) -> String {
+    let text = String::from_utf8_lossy(id);
     if text.len() <= AUDIT_FIELD_BYTES_MAX {
         return text.into_owned();
     }

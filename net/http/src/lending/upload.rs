@@ -50,7 +50,7 @@ impl LentUpload {
                     return frame.map(|_| Some(Err(Malformed)));
                 }
                 Reader::Broken => return Poll::Ready(Some(Err(Malformed))),
-                Reader::Hyper | Reader::Abandoned | Reader::Returning => {
+                Reader::Direct | Reader::Hyper | Reader::Abandoned | Reader::Returning => {
                     unreachable!("an upload has the socket until its end")
                 }
             }

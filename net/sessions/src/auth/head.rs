@@ -5,8 +5,8 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use http::{Challenge, Params, params};
-use hyper::header::{ACCEPT, AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
+use http::{Challenge, DirectRequest, Params, headers, params};
+use hyper::header::{ACCEPT, AUTHORIZATION, HeaderValue, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
 use hyper::{HeaderMap, Request, Uri};
 use serde_json::Value;
 
@@ -26,18 +26,70 @@ enum InQuery {
 
 /// What a gate looks at.
 #[derive(Debug, Clone, Copy)]
-pub struct Head<'a> {
+pub struct Head<'a>(Source<'a>);
+
+#[derive(Debug, Clone, Copy)]
+enum Source<'a> {
+    Parts(Parts<'a>),
+    /// The one `Authorization` header, if any, of a request that has no other place for a token.
+    Header(Option<&'a [u8]>),
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Parts<'a> {
     headers: &'a HeaderMap,
     uri: &'a Uri,
 }
 
 impl<'a> Head<'a> {
     pub fn of<B>(request: &'a Request<B>) -> Head<'a> {
-        Head { headers: request.headers(), uri: request.uri() }
+        Head(Source::Parts(Parts { headers: request.headers(), uri: request.uri() }))
+    }
+
+    /// A direct request has no query, and opens no WebSocket.
+    pub fn of_direct(request: &'a DirectRequest) -> Head<'a> {
+        Head(Source::Header(request.authorization()))
     }
 
     /// The one `Authorization` header, if [`Head::token`] depends on nothing else.
+    #[inline]
     pub(super) fn authorization(&self) -> Option<&'a [u8]> {
+        match self.0 {
+            Source::Parts(parts) => parts.authorization(),
+            Source::Header(value) => value,
+        }
+    }
+
+    /// The first `Authorization` header.
+    pub(super) fn first_authorization(&self) -> Option<&'a [u8]> {
+        match self.0 {
+            Source::Parts(parts) => parts.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes),
+            Source::Header(value) => value,
+        }
+    }
+
+    /// The query string, if the request asks for an upgrade.
+    pub(super) fn query_of_upgrade(&self) -> Option<&'a str> {
+        match self.0 {
+            Source::Parts(parts) if parts.headers.contains_key(UPGRADE) => parts.uri.query(),
+            Source::Parts(_) | Source::Header(_) => None,
+        }
+    }
+
+    /// The token, if there is one.
+    ///
+    /// # Errors
+    /// `Malformed` if there are two, or what stands there is none.
+    pub(super) fn token(&self) -> Result<Option<Cow<'a, str>>, Challenge> {
+        match self.0 {
+            Source::Parts(parts) => parts.token(),
+            Source::Header(value) => Ok(value.map(bearer_token).transpose()?.map(Cow::Borrowed)),
+        }
+    }
+}
+
+impl<'a> Parts<'a> {
+    fn authorization(&self) -> Option<&'a [u8]> {
         let mut values = self.headers.get_all(AUTHORIZATION).iter();
         let (Some(value), None) = (values.next(), values.next()) else { return None };
         let has_other_place = match self.uri.query() {
@@ -48,8 +100,8 @@ impl<'a> Head<'a> {
     }
 
     fn in_query(&self) -> InQuery {
-        let Head { headers, uri } = self;
-        let streams = |value: &hyper::header::HeaderValue| {
+        let Parts { headers, uri } = self;
+        let streams = |value: &HeaderValue| {
             let value = value.as_bytes().to_ascii_lowercase();
             value.windows(17).any(|part| part == b"text/event-stream")
         };
@@ -71,11 +123,7 @@ impl<'a> Head<'a> {
         }
     }
 
-    /// The token, if there is one.
-    ///
-    /// # Errors
-    /// `Malformed` if there are two, or what stands there is none.
-    pub fn token(&self) -> Result<Option<Cow<'a, str>>, Challenge> {
+    fn token(&self) -> Result<Option<Cow<'a, str>>, Challenge> {
         let header = self.header()?;
         match self.in_query() {
             InQuery::Nowhere => Ok(header.map(Cow::Borrowed)),
@@ -128,17 +176,19 @@ impl<'a> Head<'a> {
         if headers.next().is_some() {
             return Err(Challenge::Malformed);
         }
-        let (scheme, token) = header
-            .to_str()
-            .ok()
-            .and_then(|text| text.split_once(' '))
-            .ok_or(Challenge::Malformed)?;
-        let token = token.trim_matches(' ');
-        if scheme.eq_ignore_ascii_case("bearer") && is_token(token) {
-            Ok(Some(token))
-        } else {
-            Err(Challenge::Malformed)
-        }
+        bearer_token(header.as_bytes()).map(Some)
+    }
+}
+
+/// The token in the value of an `Authorization` header.
+fn bearer_token(value: &[u8]) -> Result<&str, Challenge> {
+    let parts = headers::text(value).and_then(|text| text.split_once(' '));
+    let (scheme, token) = parts.ok_or(Challenge::Malformed)?;
+    let token = token.trim_matches(' ');
+    if scheme.eq_ignore_ascii_case("bearer") && is_token(token) {
+        Ok(token)
+    } else {
+        Err(Challenge::Malformed)
     }
 }
 
