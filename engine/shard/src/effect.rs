@@ -189,6 +189,7 @@ pub enum DiskOp {
         offset: u64,
         /// Length of the read, a multiple of `BLOCK_BYTES`.
         bytes: usize,
+        source: ReadSource,
     },
     /// Removes a file. Not answered.
     FileRemove { file: FileName },
@@ -310,6 +311,16 @@ pub struct LogWrite {
 /// Identifies one read of a file until its completion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReadId(pub u64);
+
+/// Where the bytes of a read may come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadSource {
+    /// The kernel's page cache, or the disk after a miss. The two can differ, so the bytes prove
+    /// neither that the disk is intact nor that it is damaged. An error comes from the disk.
+    Cache,
+    /// Only the disk. The page cache drops its copy.
+    Disk,
+}
 
 /// A completed disk operation.
 #[derive(Debug)]

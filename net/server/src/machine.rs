@@ -8,6 +8,7 @@ use model::error::Fatal;
 use model::limits::shares::Bound;
 use model::metric::Metric;
 use node::cores::{check_sync, cpu_count};
+use node::storage::cached_files;
 use runtime::io_path;
 use runtime::pinning::{self, Pinning};
 use runtime::{SyncStrategy, direct};
@@ -130,8 +131,9 @@ pub(crate) fn connections_max(wanted: u32, cores: u32, shards: u32) -> Result<u3
 
 /// The connections that a limit of open files allows, without the reserve for light callers.
 pub fn connections_within(files: u64, cores: u32, shards: u32) -> u64 {
+    let per_shard = FILES_PER_SHARD + cached_files::files_per_shard(files, shards);
     let needed =
-        FILES_PER_PROCESS + FILES_PER_CORE * u64::from(cores) + FILES_PER_SHARD * u64::from(shards);
+        FILES_PER_PROCESS + FILES_PER_CORE * u64::from(cores) + per_shard * u64::from(shards);
     // All bounds are seldom reached together, so a large machine still starts with a low limit.
     let reserved = needed.min(files / 4 * 3).max(FILES_RESERVED);
     Bound::within(files.saturating_sub(reserved)).common

@@ -38,7 +38,9 @@ use runtime::{LogError, LogIo, SyncStrategy};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
-use shard::effect::{BatchNumber, Completion, Disk, DiskOp, FileName, LogWrite, SegmentNumber};
+use shard::effect::{
+    BatchNumber, Completion, Disk, DiskOp, FileName, LogWrite, ReadSource, SegmentNumber,
+};
 use shard::wal::end;
 
 use crate::inbox::Inbox;
@@ -354,14 +356,14 @@ impl Disk for ShardDisk {
             }
             DiskOp::FilePublish { file } => Work::Publish { file },
             DiskOp::FileRemove { file } => Work::Remove { file },
-            DiskOp::FileRead { read, file, offset, bytes } => {
-                // The shard does not say which reads are the scrub's, so all must reach the disk.
-                let may_use_cache = false;
-                if may_use_cache && let Some(buffer) = self.0.cached.try_read(file, offset, bytes) {
+            DiskOp::FileRead { read, file, offset, bytes, source } => {
+                if source == ReadSource::Cache
+                    && let Some(buffer) = self.0.cached.try_read(file, offset, bytes)
+                {
                     let result = Ok(buffer);
                     return self.0.inbox.completion(Completion::FileRead { read, result });
                 }
-                Work::Read { read, file, offset, bytes, may_use_cache }
+                Work::Read { read, file, offset, bytes, source }
             }
             // Not counted as jobs: a stopping node need not wait for them.
             DiskOp::ArchiveRead(request) => return self.deliver(self.0.archive.read(request)),

@@ -25,7 +25,9 @@ use model::packed::Pack;
 use runtime::fatal::fatal;
 use runtime::write_priority::{PIECE_BYTES, WritePriority};
 use runtime::{direct, page_cache};
-use shard::effect::{Completion, EraseBlocks, FileName, NoSpace, ReadId, SegmentNumber};
+use shard::effect::{
+    Completion, EraseBlocks, FileName, NoSpace, ReadId, ReadSource, SegmentNumber,
+};
 
 use crate::storage::cached_files::CachedFiles;
 use crate::storage::erase::erase;
@@ -99,7 +101,7 @@ pub(crate) enum Work {
         file: FileName,
         offset: u64,
         bytes: usize,
-        may_use_cache: bool,
+        source: ReadSource,
     },
     /// Overwrite blocks of sessions that were deleted or have left the node.
     Erase(Box<EraseBlocks>),
@@ -327,16 +329,17 @@ impl FileWorker {
                 cached.close(file);
                 published
             }
-            Work::Read { read, file, offset, bytes, may_use_cache } => {
+            Work::Read { read, file, offset, bytes, source } => {
                 let from_disk = || read_disk(&path, offset, bytes);
                 // The open file may be one that somebody else has removed or replaced.
                 let close = |_: &io::Error| cached.close(file);
-                let result = if may_use_cache {
+                let result = match source {
                     // The shard takes an error for damage, so only the disk may report one.
-                    let result = cached.read(file, &path, offset, bytes);
-                    result.inspect_err(close).or_else(|_| from_disk())
-                } else {
-                    from_disk().inspect_err(close)
+                    ReadSource::Cache => {
+                        let result = cached.read(file, &path, offset, bytes);
+                        result.inspect_err(close).or_else(|_| from_disk())
+                    }
+                    ReadSource::Disk => from_disk().inspect_err(close),
                 };
                 Ok(Completion::FileRead { read, result: result.map_err(|e| e.to_string()) })
             }

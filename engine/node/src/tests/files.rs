@@ -12,7 +12,9 @@ use model::aligned::AlignedBuffer;
 use model::ids::{Placement, ShardId};
 use runtime::SyncStrategy;
 use runtime::write_priority::WritePriority;
-use shard::effect::{Completion, EraseBlocks, FileName, NoSpace, ReadId, SegmentNumber};
+use shard::effect::{
+    Completion, EraseBlocks, FileName, NoSpace, ReadId, ReadSource, SegmentNumber,
+};
 
 use super::TempDir;
 use crate::storage::cached_files::CachedFiles;
@@ -69,7 +71,7 @@ impl Bench {
 
     fn read(&mut self, file: FileName, block: u64, blocks: usize) -> Result<Vec<u8>, String> {
         let (read, offset, bytes) = (ReadId(5), block * BLOCK as u64, blocks * BLOCK);
-        self.bytes_of(Work::Read { read, file, offset, bytes, may_use_cache: false })
+        self.bytes_of(Work::Read { read, file, offset, bytes, source: ReadSource::Disk })
     }
 
     fn bytes_of(&mut self, read: Work) -> Result<Vec<u8>, String> {

@@ -13,7 +13,7 @@ use model::limits::{ARCHIVE_READS_PER_SHARD, BLOCK_BYTES, READS_IN_FLIGHT_MAX};
 use model::packed::{Block, Decompressor};
 
 use crate::cluster::peer::Run;
-use crate::effect::{ArchiveRead, DiskOp, FileName, ReadId, TailId, Ticket};
+use crate::effect::{ArchiveRead, DiskOp, FileName, ReadId, ReadSource, TailId, Ticket};
 use crate::files::block_check::BlockCheck;
 use crate::files::chunk::{Damage, read_block};
 use crate::files::kept_blocks::KeptBlocks;
@@ -45,6 +45,21 @@ pub(crate) enum Purpose {
     Scrub,
 }
 
+impl Purpose {
+    /// Clients read the same blocks again. All others read a block once, or must check the disk.
+    fn source(self) -> ReadSource {
+        match self {
+            Purpose::Tail(_) | Purpose::Page(_) | Purpose::Blocks(..) => ReadSource::Cache,
+            Purpose::EventRequest(..)
+            | Purpose::Move(_)
+            | Purpose::Erasure(_)
+            | Purpose::Repair(_)
+            | Purpose::Keeper(_)
+            | Purpose::Scrub => ReadSource::Disk,
+        }
+    }
+}
+
 /// A read that a tail, a page or another task waits for.
 #[derive(Debug, Clone)]
 pub(crate) struct PendingRead {
@@ -67,7 +82,7 @@ pub(crate) struct PendingRead {
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     next: u64,
-    in_flight: BTreeMap<ReadId, PendingRead>,
+    in_flight: BTreeMap<ReadId, (PendingRead, ReadSource)>,
     waiting: VecDeque<PendingRead>,
     /// The same for events that only the archive has.
     archive_in_flight: BTreeMap<ReadId, PendingRead>,
@@ -142,18 +157,8 @@ impl Reads {
         while self.in_flight.len() + self.checking.len() + self.small.len() < READS_IN_FLIGHT_MAX
             && let Some(pending) = self.waiting.pop_front()
         {
-            let block = BLOCK_BYTES as u64;
-            let begin = pending.extent.offset / block * block;
-            let end =
-                (pending.extent.offset + u64::from(pending.extent.bytes)).next_multiple_of(block);
-            let read = self.name();
-            self.ops.push(DiskOp::FileRead {
-                read,
-                file: FileName::Chunk(pending.extent.chunk),
-                offset: begin,
-                bytes: usize::try_from(end - begin).expect("a block is bounded by a record"),
-            });
-            self.in_flight.insert(read, pending);
+            let source = pending.purpose.source();
+            self.read_file(pending, source);
         }
         while self.archive_in_flight.len() < ARCHIVE_READS_PER_SHARD
             && let Some(pending) = self.archive_waiting.pop_front()
@@ -172,9 +177,25 @@ impl Reads {
         }
     }
 
+    fn read_file(&mut self, pending: PendingRead, source: ReadSource) {
+        let block = BLOCK_BYTES as u64;
+        let begin = pending.extent.offset / block * block;
+        let end = (pending.extent.offset + u64::from(pending.extent.bytes)).next_multiple_of(block);
+        let read = self.name();
+        self.ops.push(DiskOp::FileRead {
+            read,
+            file: FileName::Chunk(pending.extent.chunk),
+            offset: begin,
+            bytes: usize::try_from(end - begin).expect("a block is bounded by a record"),
+            source,
+        });
+        self.in_flight.insert(read, (pending, source));
+    }
+
     /// The sessions whose blocks are being read, or will be.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = &SessionId> {
-        let in_flight = self.in_flight.values().chain(self.archive_in_flight.values());
+        let from_files = self.in_flight.values().map(|(read, _)| read);
+        let in_flight = from_files.chain(self.archive_in_flight.values());
         let waiting = self.waiting.iter().chain(&self.archive_waiting).chain(self.ahead.waiting());
         let checking = self.checking.iter().map(|(read, _)| read);
         let small = self.small.iter().map(|(read, _)| read);
@@ -205,18 +226,24 @@ impl Reads {
     }
 
     /// Completes a read from disk. Returns the pending read, and the events after its cursor.
-    /// `None` if [`Reads::continue_checks`] will return them.
+    /// `None` if [`Reads::continue_checks`] will return them, or if the block is read again.
     pub(crate) fn done(
         &mut self,
         shard: u32,
         read: ReadId,
         result: Result<AlignedBuffer, String>,
     ) -> Option<(PendingRead, Result<Block, Damage>)> {
-        let pending = self.in_flight.remove(&read).expect("the read was asked for, once");
+        let (pending, source) = self.in_flight.remove(&read).expect("the read was asked for, once");
+        let may_be_cached = source == ReadSource::Cache && result.is_ok();
         let block = result.map_err(|_| "block cannot be read").and_then(|buffer| {
             let start = pending.extent.offset / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
             pending.unchecked(shard, (buffer.as_slice(), start))
         });
+        // A bad copy in the page cache is no damage of the disk.
+        if may_be_cached && block.is_err() {
+            self.read_file(pending, ReadSource::Disk);
+            return None;
+        }
         if matches!(pending.purpose, Purpose::Tail(_) | Purpose::Page(_))
             && let Ok(block @ Block::Packed { .. }) = block
         {

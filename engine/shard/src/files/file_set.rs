@@ -28,7 +28,7 @@ use raft::Index;
 use self::chunks::Chunks;
 use self::locks::{Lock, Locks, Token};
 use self::space::Space;
-use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId};
+use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId, ReadSource};
 use crate::files::checkpoint::{Head, covered};
 use crate::files::file_writer::{FileState, FileWriter};
 use crate::tables::table::Table;
@@ -412,7 +412,7 @@ impl FileSet {
     /// Begins a job's read of whole blocks.
     pub(crate) fn read(&mut self, file: FileName, offset: u64, bytes: usize) -> ReadId {
         let read = self.take_read_id();
-        self.ops.push(DiskOp::FileRead { read, file, offset, bytes });
+        self.ops.push(DiskOp::FileRead { read, file, offset, bytes, source: ReadSource::Disk });
         read
     }
 

@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::effect::{DiskOp, ReadId};
+use crate::effect::{DiskOp, ReadId, ReadSource};
 use crate::files::file_set::FileSet;
 use crate::files::table_writer::TableWriter;
 use crate::tables::TableDamage;
@@ -93,7 +93,7 @@ impl Input {
             };
             let ends = first + 2..=self.table.pages().min(first + PAGES_PER_READ);
             self.next_page = ends.take_while(fits).last().unwrap_or(first + 1);
-            let (op, offset) = self.table.read(self.read, first..self.next_page);
+            let (op, offset) = self.table.read(self.read, first..self.next_page, ReadSource::Disk);
             ops.push(op);
             self.reading = Some((first..self.next_page, offset));
         }

@@ -12,7 +12,7 @@ use std::ops::Range;
 use model::aligned::AlignedBuffer;
 use model::limits::{BLOCK_BYTES, READ_AHEAD_BYTES_PER_SHARD, READS_AHEAD_IN_FLIGHT_MAX};
 
-use crate::effect::{DiskOp, FileName, ReadId};
+use crate::effect::{DiskOp, FileName, ReadId, ReadSource};
 use crate::files::block_reads::PendingRead;
 
 /// A part of a chunk.
@@ -64,7 +64,13 @@ impl ReadAhead {
     pub(crate) fn begin(&mut self, read: ReadId, region: Region, first: PendingRead) -> DiskOp {
         self.in_flight.insert(read, Reading { region, waiting: vec![first], is_outdated: false });
         let bytes = usize::try_from(region.end - region.start).expect("a region is small");
-        DiskOp::FileRead { read, file: FileName::Chunk(region.chunk), offset: region.start, bytes }
+        DiskOp::FileRead {
+            read,
+            file: FileName::Chunk(region.chunk),
+            offset: region.start,
+            bytes,
+            source: ReadSource::Disk,
+        }
     }
 
     pub(crate) fn is_own(&self, read: ReadId) -> bool {

@@ -10,7 +10,7 @@ use model::limits::READS_IN_FLIGHT_MAX;
 use super::page::Page;
 use super::table::Table;
 use super::{DAMAGED_PAGES_MAX, PageSource, TableDamage, Tables, Unread};
-use crate::effect::{DiskOp, ReadId};
+use crate::effect::{DiskOp, ReadId, ReadSource};
 
 /// The first number of these reads. Reads of blocks count from 1.
 const FIRST_READ: u64 = 1 << 62;
@@ -44,14 +44,16 @@ pub(crate) struct PageCache {
     by_use: BTreeSet<(u64, PageId)>,
     bytes: u64,
     turn: u64,
-    /// Each read with its page, its offset and its turn.
-    in_flight: BTreeMap<ReadId, (PageId, u64, u64)>,
+    /// Each read with its page, its source, its offset and its turn.
+    in_flight: BTreeMap<ReadId, (PageId, ReadSource, u64, u64)>,
     reads: u64,
     ops: Vec<DiskOp>,
     /// How often the reads of pages have failed lately, or have brought a damaged value.
     failures: BTreeMap<PageId, (u8, Cause)>,
     /// The last page that could not be read at all.
     failed: Option<PageId>,
+    /// The page that the scrub has requested last.
+    scrubbed: Option<PageId>,
     retry_at: Instant,
     /// Whether operations that have waited should retry.
     has_news: bool,
@@ -81,9 +83,10 @@ impl PageSource for PageCache {
         if !self.is_busy() && self.in_flight.values().all(|(page, ..)| *page != id) {
             let read = ReadId(FIRST_READ + self.reads);
             self.reads += 1;
-            let (op, offset) = table.read(read, place..place + 1);
+            let source = self.source_of(id);
+            let (op, offset) = table.read(read, place..place + 1, source);
             self.ops.push(op);
-            self.in_flight.insert(read, (id, offset, self.turn));
+            self.in_flight.insert(read, (id, source, offset, self.turn));
         }
         Err(Unread::Pending)
     }
@@ -123,8 +126,12 @@ impl PageCache {
 
     /// Completes a read. `bytes` is `None` if it has failed.
     pub(crate) fn done(&mut self, tables: &Tables, read: ReadId, bytes: Option<&[u8]>) {
-        let (id, offset, _) = self.in_flight.remove(&read).expect("the read is in flight");
+        let (id, source, offset, _) = self.in_flight.remove(&read).expect("the read is in flight");
         self.has_news = true;
+        // The scrub has requested the page meanwhile.
+        if source == ReadSource::Cache && self.source_of(id) == ReadSource::Disk {
+            return;
+        }
         // A merge may have replaced the table meanwhile.
         let Some(table) = tables.files.iter().find(|table| table.mark.number == id.0) else {
             return;
@@ -142,6 +149,12 @@ impl PageCache {
         self.bytes += page.held_bytes();
         self.pages.insert(id, (Arc::new(page), self.turn));
         self.by_use.insert((self.turn, id));
+    }
+
+    /// Only the disk can show that a page is damaged, or that it is intact after all.
+    fn source_of(&self, id: PageId) -> ReadSource {
+        let is_suspect = self.failures.contains_key(&id) || self.failed == Some(id);
+        if is_suspect || self.scrubbed == Some(id) { ReadSource::Disk } else { ReadSource::Cache }
     }
 
     /// Returns whether the page counts as damaged now.
@@ -163,7 +176,12 @@ impl PageCache {
     }
 
     /// Has the next use of a page read it from the disk.
-    pub(crate) fn drop_page(&mut self, table: &Table, place: usize) {
+    pub(crate) fn reread_from_disk(&mut self, table: &Table, place: usize) {
+        self.scrubbed = Some((table.mark.number, place));
+        self.drop_page(table, place);
+    }
+
+    fn drop_page(&mut self, table: &Table, place: usize) {
         self.drop_pages((table.mark.number, place)..(table.mark.number, place + 1));
     }
 

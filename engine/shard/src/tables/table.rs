@@ -19,7 +19,7 @@ use super::keys::{KeyRange, Section};
 use super::page::Page;
 use crate::base::codec::Take;
 use crate::base::filter::{FILTER_BLOCK_BYTES, Filter};
-use crate::effect::{DiskOp, FileName, ReadId};
+use crate::effect::{DiskOp, FileName, ReadId, ReadSource};
 use crate::wal::LogIdentity;
 
 /// The bit of [`TableMark::sections`] which says that the filter also has the lists' keys. No
@@ -163,12 +163,17 @@ impl Table {
     }
 
     /// The read of the whole blocks that hold some pages, and its offset.
-    pub(crate) fn read(&self, read: ReadId, pages: Range<usize>) -> (DiskOp, u64) {
+    pub(crate) fn read(
+        &self,
+        read: ReadId,
+        pages: Range<usize>,
+        source: ReadSource,
+    ) -> (DiskOp, u64) {
         let (part, block) = (self.part(pages), BLOCK_BYTES as u64);
         let offset = part.start / block * block;
         let bytes = usize::try_from(part.end.next_multiple_of(block) - offset);
         let bytes = bytes.expect("a page is bounded by a record");
-        (DiskOp::FileRead { read, file: self.file(), offset, bytes }, offset)
+        (DiskOp::FileRead { read, file: self.file(), offset, bytes, source }, offset)
     }
 
     /// Decodes a page from bytes that begin at `offset` in the file.

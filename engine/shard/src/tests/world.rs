@@ -19,8 +19,8 @@ use raft::NodeId;
 use crate::cluster::Cluster;
 use crate::effect::{
     ArchiveCompare, ArchiveRead, Clients, Compared, Completion, Disk, DiskOp, Effect, EraseError,
-    EraseStep, Erased, FileName, FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket,
-    ToShard, perform,
+    EraseStep, Erased, FileName, FromShard, Input, NoPeers, NoSpace, ReadSource, SegmentNumber,
+    TailId, Ticket, ToShard, perform,
 };
 use crate::files::chunk::erase_blocks;
 use crate::shard::{Options, Shard};
@@ -38,6 +38,8 @@ const ARCHIVER_QUEUE: usize = 300;
 pub(super) struct FakeDisk {
     pub(super) segments: BTreeMap<SegmentNumber, Vec<u8>>,
     pub(super) files: BTreeMap<FileName, Vec<u8>>,
+    /// The copies that the page cache has of some files, which may differ from them.
+    pub(super) page_cache: BTreeMap<FileName, Vec<u8>>,
     pub(super) temporary: BTreeMap<FileName, Vec<u8>>,
     pub(super) log_end: Vec<u8>,
     pub(super) segment_bytes: Option<u64>,
@@ -241,7 +243,7 @@ impl Disk for FakeDisk {
                 }
                 Completion::FilePublished { file }
             }
-            DiskOp::FileRead { read, file, offset, bytes } => {
+            DiskOp::FileRead { read, file, offset, bytes, source } => {
                 self.reads += 1;
                 let begin = usize::try_from(offset).unwrap();
                 let mut buffer = AlignedBuffer::with_capacity(bytes);
@@ -249,7 +251,8 @@ impl Disk for FakeDisk {
                     FileName::Segment(number) => self.segments.get(&number),
                     _ => self.files.get(&file),
                 };
-                let content = content.and_then(|all| all.get(begin..begin + bytes));
+                let cached = self.page_cache.get(&file).filter(|_| source == ReadSource::Cache);
+                let content = cached.or(content).and_then(|all| all.get(begin..begin + bytes));
                 buffer.extend_from_slice(content.unwrap_or_default());
                 let is_table = matches!(file, FileName::Table(_));
                 let fails = if is_table { self.unreadable_tables } else { self.unreadable };

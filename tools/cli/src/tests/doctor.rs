@@ -64,8 +64,8 @@ fn rings() {
 fn files() {
     check(&open_files(None, 1), Is::Good, "no limit");
     check(&open_files(Some(1_048_576), 1), Is::Good, "1048576");
-    check(&open_files(Some(4_096), 1), Is::Poor, "room for 3226 connections");
-    check(&open_files(Some(4_096), 8), Is::Poor, "room for 1959 connections");
+    check(&open_files(Some(4_096), 1), Is::Poor, "room for 3154 connections");
+    check(&open_files(Some(4_096), 8), Is::Poor, "room for 1844 connections");
     check(&open_files(Some(1_024), 64), Is::Poor, "room for 231 connections");
     check(&open_files(Some(512), 1), Is::Bad, "LimitNOFILE");
 }

@@ -165,7 +165,7 @@ impl Store {
     /// Finishes the oldest read.
     pub(crate) fn finish_read(&mut self) -> (ReadId, Result<AlignedBuffer, String>) {
         match self.reads.pop_front() {
-            Some(DiskOp::FileRead { read, file, offset, bytes }) => {
+            Some(DiskOp::FileRead { read, file, offset, bytes, .. }) => {
                 (read, self.files.read(file, offset, bytes))
             }
             _ => unreachable!("a read was asked for"),

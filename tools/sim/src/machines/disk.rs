@@ -279,7 +279,7 @@ impl Disk {
                 self.removed.clear();
                 Completion::FilePublished { file }
             }
-            DiskOp::FileRead { read, file, offset, bytes } => {
+            DiskOp::FileRead { read, file, offset, bytes, .. } => {
                 let result = self.read(file, offset, bytes, counters);
                 Completion::FileRead { read, result }
             }

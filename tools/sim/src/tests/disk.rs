@@ -3,7 +3,7 @@
 use model::aligned::AlignedBuffer;
 use model::limits::BLOCK_BYTES;
 use shard::effect::{
-    BatchNumber, Completion, DiskOp, FileName, LogWrite, NoSpace, ReadId, SegmentNumber,
+    BatchNumber, Completion, DiskOp, FileName, LogWrite, NoSpace, ReadId, ReadSource, SegmentNumber,
 };
 
 use crate::base::count::{Counters, Fault};
@@ -207,7 +207,8 @@ fn files_are_there_when_they_are_published() {
     rig.run(DiskOp::FileWrite { file, offset: 0, buffer: buffer(9) });
     assert!(rig.disk.files.named.is_empty());
     rig.run(DiskOp::FilePublish { file });
-    let read = DiskOp::FileRead { read: ReadId(4), file, offset: 0, bytes: BLOCK_BYTES };
+    let source = ReadSource::Disk;
+    let read = DiskOp::FileRead { read: ReadId(4), file, offset: 0, bytes: BLOCK_BYTES, source };
     match rig.run(read) {
         Completion::FileRead { read: ReadId(4), result: Ok(bytes) } => {
             assert_eq!(bytes.as_slice(), buffer(9).as_slice());

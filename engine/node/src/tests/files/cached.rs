@@ -6,7 +6,7 @@ use std::path::Path;
 
 use model::ids::Placement;
 use runtime::page_cache::{self, Miss};
-use shard::effect::{Completion, EraseBlocks, FileName, ReadId};
+use shard::effect::{Completion, EraseBlocks, FileName, ReadId, ReadSource};
 
 use super::{BLOCK, Bench, SEGMENT, TempDir};
 use crate::inbox::Inbox;
@@ -33,7 +33,7 @@ impl Bench {
             return Some(buffer.as_slice()[0]);
         }
         let work =
-            Work::Read { read: ReadId(5), file, offset: 0, bytes: PART, may_use_cache: true };
+            Work::Read { read: ReadId(5), file, offset: 0, bytes: PART, source: ReadSource::Cache };
         self.bytes_of(work).ok().map(|bytes| bytes[0])
     }
 

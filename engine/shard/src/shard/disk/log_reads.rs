@@ -18,7 +18,7 @@ use model::limits::{APPENDS_WAITING_FOR_LOG_MAX, BLOCK_BYTES, LOG_READ_BYTES};
 use raft::{Body, Content, Entry, Message};
 
 use crate::cluster::peer::PeerMessage;
-use crate::effect::{DiskOp, FileName, ReadId};
+use crate::effect::{DiskOp, FileName, ReadId, ReadSource};
 use crate::shard::groups::group::{Group, Groups};
 use crate::shard::{GroupSlot, Shard};
 use crate::wal::{LogPlace, entry_payload, record_bytes};
@@ -178,6 +178,7 @@ impl Shard {
             file: FileName::Segment(piece.begin.segment),
             offset: u64::from(piece.begin.offset),
             bytes: piece.bytes as usize,
+            source: ReadSource::Disk,
         });
     }
 

@@ -90,6 +90,9 @@ fn the_scrub_repairs_every_block_before_the_other_copies_rot() {
     let whole = SESSIONS.map(|name| net.events(first, name));
     let damaged = net.extents(rotten);
     net.restart_with_scrub(rotten);
+    // Intact copies in the page cache must not hide the damage.
+    let disk = &mut net.nodes.get_mut(&rotten).unwrap().disk;
+    disk.page_cache = disk.files.clone();
     damaged.iter().for_each(|extent| net.damage(rotten, *extent));
     net.pass(2 * INTERVAL_MS);
     assert_eq!(net.facts_of(rotten).chunk_blocks_repaired, damaged.len() as u64);

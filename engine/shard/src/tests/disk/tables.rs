@@ -136,6 +136,17 @@ fn sessions_far_above_the_budget_take_few_tables() {
 }
 
 #[test]
+fn a_bad_copy_in_the_page_cache_is_no_damage() {
+    let mut world = with_chats(300).restart();
+    let zeroed = world.disk.files.iter().map(|(file, bytes)| (*file, vec![0; bytes.len()]));
+    world.disk.page_cache = zeroed.collect();
+    let reads = world.disk.reads;
+    assert!(matches!(world.page(&chat(7)), Reply::Events { events, .. } if events.len() == 1));
+    assert_eq!(world.disk.reads - reads, 4, "the page and the block are each read twice");
+    assert!(world.shard.facts().chunk_read_failures == 0 && !world.shard.is_damaged());
+}
+
+#[test]
 fn idle_sessions_leave_memory_and_a_start_loads_none() {
     let world = with_chats(300);
     let gauges = world.shard.gauges();

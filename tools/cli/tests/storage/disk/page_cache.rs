@@ -1,7 +1,7 @@
 //! Clients read flushed chats from the page cache, which must neither keep erased text nor hide the
 //! disk from the scrub.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use runtime::{direct, page_cache};
@@ -33,9 +33,50 @@ fn flushed_chats(server: &Server) -> ([String; 2], PathBuf) {
     (chats, chunk.canonicalize().unwrap())
 }
 
+/// The server's open chunks and tables. The kernel appends ` (deleted)` to an unlinked one.
+fn open_files(server: &Server) -> Vec<String> {
+    let links = fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("the server runs");
+    let paths = links.filter_map(|link| fs::read_link(link.ok()?.path()).ok());
+    let paths = paths.map(|path| path.display().to_string());
+    paths.filter(|path| path.contains("/chunk-") || path.contains("/table-")).collect()
+}
+
 fn cached_pages(path: &Path) -> Option<u64> {
     let file = File::open(path).unwrap();
     page_cache::cached_pages(&file, 0, file.metadata().unwrap().len())
+}
+
+#[test]
+fn no_descriptor_names_an_unlinked_file_after_an_erasure() {
+    let mut server = Server::start_with(&SETTINGS);
+    let ([first, second], chunk) = flushed_chats(&server);
+    // After a start, the chats are only in their chunk and their table.
+    server.kill();
+    server.run();
+    let api = server.api();
+    let name = chunk.display().to_string();
+    let erase = |chat: &str| {
+        assert_eq!(api.events(chat).len(), 20);
+        assert!(open_files(&server).contains(&name), "the read has left the chunk open");
+        api.delete(chat);
+        api.await_erased(chat);
+        let open = open_files(&server);
+        assert!(!open.contains(&format!("{name} (deleted)")), "{open:?}");
+        // A merge may be removing a table just now.
+        until("no open file is unlinked", || {
+            open_files(&server).iter().all(|path| !path.ends_with("(deleted)"))
+        });
+    };
+
+    // As for a chunk that a backup has linked, the erasure renames a copy over it.
+    fs::hard_link(&chunk, server.directory().join("backup")).unwrap();
+    erase(&first);
+    assert!(chunk.exists());
+
+    erase(&second);
+    until("the chunk is removed and closed", || {
+        !chunk.exists() && open_files(&server).iter().all(|path| !path.starts_with(&name))
+    });
 }
 
 #[test]

@@ -117,7 +117,7 @@ impl Circle {
             return Some(Step::Check(FileCheck::of_table(table)));
         }
         if !std::mem::replace(&mut self.is_page_requested, true) {
-            parts.pages.drop_page(table, place);
+            parts.pages.reread_from_disk(table, place);
         }
         match parts.pages.page(table, place) {
             Ok(page) => {
