@@ -1,6 +1,6 @@
 //! Large outputs of tools do not hide the other events from a reader that excludes them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use services::{MemoryStore, Rules};
@@ -19,6 +19,10 @@ use crate::harness::wait::until;
 
 const TOOL_CALLS: u64 = 800;
 const OUTPUT_BYTES: usize = 62_500;
+/// After these times the server ends a long page, and a tail's search. A slow machine reaches them,
+/// so the tests demand the shortest response only if it came sooner.
+const LONG_SCAN: Duration = Duration::from_secs(1);
+const SEARCH: Duration = Duration::from_secs(5);
 
 #[test]
 fn a_tail_finds_its_last_events_among_them() {
@@ -34,18 +38,17 @@ fn a_tail_finds_its_last_events_among_them() {
     }
 
     for view in ["types=message", "exclude_types=tool.*&join=text"] {
-        until("a search ends in time", || {
-            let target = format!("/v1/sessions/{id}/tail?last=12&{view}");
-            let mut tail = Stream::open(&server, &target, &[]);
-            let seqs = std::iter::repeat_with(|| tail.event().0).take_while(|seq| *seq != 25);
-            let seqs: Vec<u64> = seqs.collect();
-            assert!(seqs.ends_with(&Vec::from_iter((3..25).step_by(2))), "{view}: {seqs:?}");
-            seqs.len() == 11
-        });
+        let target = format!("/v1/sessions/{id}/tail?last=12&{view}");
+        let start = Instant::now();
+        let mut tail = Stream::open(&server, &target, &[]);
+        let seqs = std::iter::repeat_with(|| tail.event().0).take_while(|seq| *seq != 25);
+        let seqs: Vec<u64> = seqs.collect();
+        assert!(seqs.ends_with(&Vec::from_iter((3..25).step_by(2))), "{view}: {seqs:?}");
+        assert!(seqs.len() == 11 || SEARCH <= start.elapsed(), "{view}: {seqs:?}");
     }
-    until("one request finds the summary", || {
-        events_of(&page(&api, &id, "last=1&types=summary")).len() == 1
-    });
+    let start = Instant::now();
+    let found = page(&api, &id, "last=1&types=summary");
+    assert!(events_of(&found).len() == 1 || LONG_SCAN <= start.elapsed(), "{found}");
 }
 
 #[test]
@@ -63,12 +66,11 @@ fn a_joined_event_that_spans_two_pages_counts_once_for_a_tail() {
     let envelope_bytes = first_bytes - 4_000_000;
     append(&api, &id, &large(model::limits::PAGE_BYTES_MAX - first_bytes - envelope_bytes - room));
 
-    until("a search ends in time", || {
-        let target = format!("/v1/sessions/{id}/tail?last=3&join=text");
-        let (first, event) = Stream::open(&server, &target, &[]).event();
-        assert!(first < 4 || event["first_seq"] == 3, "it begins at {first}");
-        first == 4
-    });
+    let target = format!("/v1/sessions/{id}/tail?last=3&join=text");
+    let start = Instant::now();
+    let (first, event) = Stream::open(&server, &target, &[]).event();
+    let has_given_up = first == 1 && SEARCH <= start.elapsed();
+    assert!(has_given_up || (first == 4 && event["first_seq"] == 3), "it begins at {first}");
 }
 
 #[test]
@@ -142,26 +144,27 @@ fn append(api: &Api, id: &str, events: &[Value]) {
     });
 }
 
-/// Reads the chat in both directions. A busy machine may end a page after its second, so only one
-/// attempt must take the fewest requests.
+/// Reads the chat in both directions. Each page but the last is full, unless its time is up.
 fn open(api: &Api, id: &str, place: &str) {
     let expected: Vec<u64> = (1..=3 * TOOL_CALLS).filter(|seq| seq % 3 != 2).collect();
     for (first, name, next) in
         [("cursor=0", "cursor", "next_cursor"), ("last=1000", "before", "previous_cursor")]
     {
-        until(&format!("two requests open the chat {place} with {first}"), || {
-            let (mut seqs, mut requests) = (Vec::new(), 0);
-            let mut query = Some(first.to_owned());
-            while let Some(place) = query {
-                let page = page(api, id, &format!("{place}&limit=1000&exclude_types=tool.output"));
-                seqs.extend(events_of(&page).iter().map(seq));
-                query = page[next].as_u64().map(|cursor| format!("{name}={cursor}"));
-                requests += 1;
-            }
-            seqs.sort_unstable();
-            assert_eq!(seqs, expected, "{place} with {first}");
-            println!("{place} with {first}: {requests} requests");
-            requests == 2
-        });
+        let mut seqs = Vec::new();
+        let mut query = Some(first.to_owned());
+        while let Some(asked) = query {
+            let start = Instant::now();
+            let page = page(api, id, &format!("{asked}&limit=1000&exclude_types=tool.output"));
+            let events = events_of(&page);
+            seqs.extend(events.iter().map(seq));
+            query = page[next].as_u64().map(|cursor| format!("{name}={cursor}"));
+            assert!(
+                events.len() == 1_000 || query.is_none() || LONG_SCAN <= start.elapsed(),
+                "{place}, {asked} ends early with {} events",
+                events.len()
+            );
+        }
+        seqs.sort_unstable();
+        assert_eq!(seqs, expected, "{place} with {first}");
     }
 }
