@@ -15,7 +15,7 @@ use crate::harness::TIMEOUT;
 use crate::harness::deletion::AT_ONCE;
 use crate::harness::http::{Connection, Request, Response};
 use crate::harness::operator::left;
-use crate::harness::server::Server;
+use crate::harness::server::{Server, raise_priority};
 use crate::harness::session::Api;
 use crate::harness::ws::Tail;
 
@@ -40,6 +40,8 @@ fn shown(api: &Api, id: &str, message: &str) -> usize {
 #[test]
 #[ignore = "slow"]
 fn a_window_with_many_tool_calls_is_read() {
+    // An unoptimized core needs seconds for one window, and its watchdog counts wall time.
+    raise_priority();
     let server = Server::start();
     let api = server.api();
     let ids = |count| (0..count).map(|at| format!(r#""call_{at}_id":"{at}""#)).collect::<Vec<_>>();
@@ -78,6 +80,7 @@ fn the_tokens_of_many_parts_are_counted() {
 #[test]
 #[ignore = "slow"]
 fn appends_that_each_search_a_full_window_take_turns() {
+    raise_priority();
     let server = Server::start_with(&ROOMY);
     let api = server.api();
     let kinds = |start: char| (0..32).map(move |at| format!("{start}{at}"));
