@@ -15,8 +15,8 @@ const SEED_VARIABLES: [&str; 3] = ["IT_SEED", "DRILL_SEED", "PROPTEST_RNG_SEED"]
 
 const NEEDS_RELEASE: &str = "needs the last release";
 /// The tests that `--short` leaves out, as filters of nextest. Those of the product are slow
-/// variants of other tests.
-const LONG_TESTS: [&str; 11] = [
+/// variants of other tests, or count the messages that a request costs.
+const LONG_TESTS: [&str; 13] = [
     "(package(starcite-bench) - test(/_the_checks_of_the_client$/))",
     "test(/^storage::io_paths::black_box_tests_/)",
     "test(/_cancellation_on_the_newest_python$/)",
@@ -28,6 +28,8 @@ const LONG_TESTS: [&str; 11] = [
     "test(/^storage::disasters::all_nodes_with_backups_and_/)",
     "test(/_far_behind_recovers_after_deletions_/)",
     "test(/^ecosystem::openapi::clients::in_java$/)",
+    "test(/^cluster::cores::/)",
+    "(test(/^cluster::read_rounds::/) - test(/_rights_and_life$|_replays_a_long_answer$/))",
 ];
 /// How many tests `full` lists with their times.
 const SLOWEST_TESTS: usize = 20;
