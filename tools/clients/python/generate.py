@@ -1,5 +1,5 @@
-"""Writes what is made of other sources: `starcite/_sync.py` of `_async.py`, and `starcite/types.py` of what the server
-at the given URL says of itself.
+"""Writes what is made of other sources: `starcite/_sync*.py` of `_async*.py`, and `starcite/types.py` of what the
+server at the given URL says of itself.
 
     python generate.py http://127.0.0.1:4000
 """
@@ -21,9 +21,8 @@ PACKAGE = Path(__file__).parent / "starcite"
 WORDS = [
     # A paragraph that begins with this comment is left out.
     (r"(?m)^ *# Async only.*\n(.+\n)*\n?", ""),
-    (r'^""".*"""', '"""The client without asyncio. `generate.py` makes this file of `_async.py`."""'),
+    (r"\b_async_", "_sync_"),
     (r"AsyncGenerator\[(.+), None\]", r"Generator[\1, None, None]"),
-    (r"\bawait wrap_future\((\w+)\)", r"\1.result()"),
     (r"\bawait asyncio\.wait\(\[(.+)\]\)", r"\1.join()"),
     (r"\basyncio\.sleep\b", "time.sleep"),
     (r"\bimport asyncio\b", "import time"),
@@ -71,12 +70,16 @@ PARAMETERS = {
 NAMES = {"string": "str", "integer": "int", "boolean": "bool", "null": "None"}
 
 
-def sync_client() -> str:
-    """The client without asyncio."""
-    text = (PACKAGE / "_async.py").read_text()
-    for pattern, word in WORDS:
-        text = re.sub(pattern, word, text)
-    return tidy(text)
+def sync_client() -> dict[Path, str]:
+    """The files of the client without asyncio."""
+    files = {}
+    for source in PACKAGE.glob("_async*.py"):
+        text = source.read_text().partition("\n")[2]
+        for pattern, word in WORDS:
+            text = re.sub(pattern, word, text)
+        title = f'"""For the client without asyncio. `generate.py` makes this file of `{source.name}`."""\n'
+        files[source.with_name(source.name.replace("async", "sync"))] = tidy(title + text)
+    return files
 
 
 def types(server: str) -> str:
@@ -150,5 +153,6 @@ def tidy(text: str) -> str:
 
 
 if __name__ == "__main__":
-    (PACKAGE / "_sync.py").write_text(sync_client())
+    for path, text in sync_client().items():
+        path.write_text(text)
     (PACKAGE / "types.py").write_text(types(sys.argv[1]))

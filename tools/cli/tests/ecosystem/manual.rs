@@ -84,7 +84,12 @@ fn provider_packages() -> PathBuf {
 
 /// The Python client, and the providers' packages.
 fn python_path() -> OsString {
-    let python = [("openai", "3.80.0"), ("anthropic", "2.25.0"), ("httpx", "0.29.0")];
+    let python = [
+        ("openai", "3.80.0"),
+        ("anthropic", "2.25.0"),
+        ("httpx", "0.29.0"),
+        ("httptools", "0.9.0"),
+    ];
     let mut paths = vec![source("../clients/python")];
     paths.extend(python.map(|(name, version)| python_package(name, version)));
     std::env::join_paths(paths).expect("paths")

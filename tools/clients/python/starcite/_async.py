@@ -6,27 +6,33 @@ import asyncio
 import json
 import random
 import secrets
-from asyncio import wrap_future
 from collections import OrderedDict, deque
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
+from contextlib import AsyncExitStack, suppress
 from functools import partial
-from http.cookiejar import CookieJar
 from inspect import isawaitable
 from math import inf
 from os import PathLike
-from ssl import SSLContext
 from time import monotonic
 from types import TracebackType
 from typing import Any, Literal, Unpack, cast
 from urllib.parse import quote
-from weakref import WeakKeyDictionary
 
 import httpx
 
 from . import _core as core
 from . import types as t
-from ._background import AsyncRepeated, AsyncSignal, Block, async_close, async_finished, async_start
+from ._async_connections import AsyncAttempt, AsyncConnector, AsyncPool, AsyncUpload, async_tracing
+from ._background import (
+    AsyncRepeated,
+    AsyncSignal,
+    Block,
+    async_close,
+    async_finished,
+    async_result,
+    async_start,
+    async_start_brief,
+)
 from ._chunks import failure_of
 from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
 from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
@@ -34,7 +40,7 @@ from ._filters import shows, with_run_bounds
 from ._joins import first_seq, prepend
 from ._keys import KEY_CONFLICTS, SEARCH_EVENTS, first_receipts, run_of, searched_type
 from ._local import Local, async_current_owner, current_owner
-from ._nodes import Node, checked_urls
+from ._nodes import checked_urls
 from ._outbox import Outbox, PartEncoder, Pending, Pipe, Request, Segment, is_invalid
 from ._route import PROBE_PAUSE_SECONDS, rejects_streams, route_to
 from ._text import Parts
@@ -45,8 +51,6 @@ from ._watchdog import Answer, watchdog_of
 #: The server's default and limit for the events of a page.
 PAGE_EVENTS_DEFAULT = 100
 PAGE_EVENTS_MAX = 1_000
-#: How many connections stay open for the next requests.
-IDLE_POOLS_MAX = 100
 #: How often an upload checks whether the server has responded early, or the connection has ended.
 UPLOAD_CHECK_SECONDS = 0.2
 #: By default, the least time between two batches of a stream.
@@ -59,8 +63,6 @@ ABANDONED_RUNS_MAX = 1_000
 CANCELLED_END_SECONDS = 2.0
 #: How a cancelled run ends.
 CANCELLED = {"status": "failed", "reason": "cancelled"}
-# Async only: the requests that one client sends at a time, besides its streams and the appends of runs.
-REQUESTS_MAX = 100
 
 
 class AsyncStarcite:
@@ -97,8 +99,8 @@ class AsyncStarcite:
         self._route = route_to(" ".join(self._urls))
         tls = shared_tls(ca_file)
         self._watchdog = watchdog_of(self._urls, tls)
-        self._connect = partial(_connect, tls, compression)
-        self._pools = Local(async_current_owner, partial(_AsyncPools, self._connect))
+        self._connector = AsyncConnector(tls, self._watchdog, compression)
+        self._pools = Local(async_current_owner, partial(AsyncPool, self._connector))
         self._endings = Local(async_current_owner, _AsyncEndings)
         #: By session, the resumable runs that were cancelled here and may still be active.
         self._abandoned: OrderedDict[str, int] = OrderedDict()
@@ -318,14 +320,13 @@ class AsyncStarcite:
         held_seconds: float = 0.0,
         is_for_run: bool = False,
         lease_token: str | None = None,
-        upload: Callable[[Callable[[], bool]], AsyncIterable[bytes] | bytes] | None = None,
+        upload: AsyncUpload | None = None,
         tries: core.Tries | None = None,
-    ) -> tuple[Any, httpx.Headers]:
+    ) -> tuple[Any, Mapping[str, str]]:
         """The same with the headers of the response. `upload` returns the body of each attempt."""
-        content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-        tries, pools = tries or core.Tries(self._retry_seconds, is_repeatable), self._pools.get()
-        watchdog = self._watchdog.get()
-        is_traced = watchdog.is_enabled or (is_for_run and self._streams_uploads is not False)
+        content = b"" if body is None else body if isinstance(body, bytes) else json.dumps(body).encode()
+        tries, pool = tries or core.Tries(self._retry_seconds, is_repeatable), self._pools.get()
+        watchdog = pool.watchdog
         while True:
             token = lease_token or await self._ask_token(f"{method} {path}", tries)
             if self._is_closed:
@@ -335,36 +336,19 @@ class AsyncStarcite:
             timeout = watchdog.timeout(held_seconds + (seconds or core.ANSWER_SECONDS), tries.failures)
             if upload is not None:
                 headers["content-type"] = "application/x-ndjson"
+            attempt = AsyncAttempt(method, path, query, headers, upload or content, timeout)
             try:
-                async with pools.borrow(is_for_run) as http:
-                    sent = content if upload is None else upload(partial(pools.has_input, http, node))
-                    traced = {"trace": partial(self._trace, node, http)} if is_traced else None
-                    url = node.url + path
-                    with watchdog.watch(node, held_seconds) as wait:
-                        response = await http.request(
-                            method, url, content=sent, params=query, headers=headers, timeout=timeout, extensions=traced
-                        )
-                        wait.feed()
-                    # An upload may get this connection next.
-                    pools.add_connection(http, node, response.extensions["network_stream"])
+                response = await pool.send(node, attempt, held_seconds, is_for_run)
             except httpx.TransportError as broken:
                 error = core.lost(f"{method} {path}", broken)
             else:
                 if response.is_success:
                     # What is not JSON comes from a proxy.
                     with suppress(ValueError):
-                        return response.json() if response.content else None, response.headers
+                        return json.loads(response.content) if response.content else None, response.headers
                 error = core.refusal(f"{method} {path}", response)
             watchdog.nodes.note_failure(node, error)
             await self._recover(error, tries, token)
-
-    async def _trace(self, node: Node, pool: httpx.AsyncClient | None, event: str, details: Mapping[str, Any]) -> None:
-        """Notes each new connection. httpx has no other way to reach one before its response."""
-        if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
-            stream = details["return_value"]
-            self._watchdog.get().add_connection(stream, node, async_current_owner().loop)
-            if pool is not None:
-                self._pools.get().add_connection(pool, node, stream)
 
     async def _stream(
         self,
@@ -390,7 +374,7 @@ class AsyncStarcite:
             node = watchdog.nodes.current
             headers = core.headers(token, "text/event-stream", last_id)
             timeout = watchdog.timeout(core.SILENCE_SECONDS, tries.failures)
-            traced = {"trace": partial(self._trace, node, None)} if watchdog.is_enabled else None
+            traced = async_tracing(partial(self._connector.watch, node)) if watchdog.is_enabled else None
             if self._is_closed:
                 raise StarciteError(request, "closed", "the client was closed")
             try:
@@ -398,7 +382,7 @@ class AsyncStarcite:
                 # of its connections. So each stream has connections of its own.
                 async with AsyncExitStack() as watching, AsyncExitStack() as connection:
                     wait = watching.enter_context(watchdog.watch(node))
-                    http = await connection.enter_async_context(self._connect())
+                    http = await connection.enter_async_context(self._connector.create_httpx())
                     opened = http.stream(
                         "GET", node.url + path, params=query, headers=headers, timeout=timeout, extensions=traced
                     )
@@ -407,7 +391,7 @@ class AsyncStarcite:
                         return
                     if response.status_code != 200:
                         await response.aread()
-                        raise core.refusal(request, response)
+                        raise core.refusal(request, core.Response.of(response))
                     messages, has_begun, has_recovered = core.Decoder(), False, False
                     async for chunk in response.aiter_bytes():
                         wait.feed()
@@ -447,112 +431,6 @@ class AsyncStarcite:
                 error = refused
                 watchdog.nodes.note_failure(node, error)
             await self._recover(error, tries, token)
-
-
-def _connect(tls: Local[SSLContext], compression: bool) -> httpx.AsyncClient:
-    headers = {"user-agent": f"starcite-python/{core.VERSION}"}
-    if not compression:
-        # A backend is near its server, where gzip costs more than it saves.
-        headers["accept-encoding"] = "identity"
-    return httpx.AsyncClient(headers=headers, verify=tls.get())
-
-
-class _AsyncPools:
-    """The connections of one process or event loop. Each request has a pool of httpx to itself, with at most one
-    connection for each node.
-
-    A shared pool scans all its connections for each waiting request. It also keeps the connection or the slot of a
-    request for good if that is cancelled at the wrong moment."""
-
-    def __init__(self, connect: Callable[[], httpx.AsyncClient]) -> None:
-        self._connect, self._is_closed = connect, False
-        #: A load balancer may choose the node by a cookie.
-        self._cookies = CookieJar()
-        #: The pools that no request is using. The last one has the warmest connection.
-        self._idle: deque[httpx.AsyncClient] = deque()
-        self._busy: set[httpx.AsyncClient] = set()
-        #: The network streams of each pool.
-        self._connections: WeakKeyDictionary[httpx.AsyncClient, dict[Node, Any]] = WeakKeyDictionary()
-        # Async only
-        self._closer: AsyncGenerator[None, None] | None = None
-        self._slots = asyncio.Semaphore(REQUESTS_MAX)
-
-    @asynccontextmanager
-    async def borrow(self, is_for_run: bool) -> AsyncGenerator[httpx.AsyncClient, None]:
-        """The pool for one request. The appends of runs wait for no other request."""
-        turn: Any = nullcontext()
-        # Async only
-        if self._closer is None and not self._is_closed:
-            self._closer = self._close_with_loop()
-            await anext(self._closer)
-        if not is_for_run:
-            turn = self._slot()
-
-        async with turn:
-            try:
-                http = self._idle.pop()
-            except IndexError:
-                http = self._connect()
-                http.cookies = self._cookies
-            self._busy.add(http)
-            is_reusable = False
-            try:
-                yield http
-                is_reusable = True
-            finally:
-                self._busy.discard(http)
-                await self._take_back(http, is_reusable)
-
-    async def _take_back(self, http: httpx.AsyncClient, is_reusable: bool) -> None:
-        # The application's own cleanup can follow that of the pools.
-        if self._is_closed or not is_reusable:
-            await http.aclose()
-            return
-        self._idle.append(http)
-        if len(self._idle) > IDLE_POOLS_MAX:
-            with suppress(IndexError):
-                await self._idle.popleft().aclose()
-
-    # Async only: a program can start far more tasks than it can open sockets.
-    @asynccontextmanager
-    async def _slot(self) -> AsyncGenerator[None, None]:
-        try:
-            async with asyncio.timeout(core.ANSWER_SECONDS if self._slots.locked() else None):
-                await self._slots.acquire()
-        except TimeoutError:
-            raise httpx.PoolTimeout(f"{REQUESTS_MAX} earlier requests still wait for the server") from None
-        try:
-            yield
-        finally:
-            self._slots.release()
-
-    def add_connection(self, http: httpx.AsyncClient, node: Node, stream: object) -> None:
-        self._connections.setdefault(http, {})[node] = stream
-
-    def has_input(self, http: httpx.AsyncClient, node: Node) -> bool:
-        """Whether the pool's connection has a response or has ended. httpx reads only after it has sent the body."""
-        stream = self._connections.get(http, {}).get(node)
-        return stream is not None and bool(stream.get_extra_info("is_readable"))
-
-    async def close(self) -> None:
-        self._is_closed = True
-        for http in self._busy.copy():
-            await http.aclose()
-        with suppress(IndexError):
-            while True:
-                await self._idle.pop().aclose()
-        # Async only
-        if (closer := self._closer) is not None:
-            self._closer = None
-            await closer.aclose()
-
-    # Async only: a loop has no hook for its shutdown, but it closes its async generators then.
-    async def _close_with_loop(self) -> AsyncGenerator[None, None]:
-        try:
-            yield
-        finally:
-            self._closer = None
-            await self.close()
 
 
 class _AsyncEndings:
@@ -644,7 +522,7 @@ class _AsyncLease:
         body, headers = {**self._wake, "through": self.through}, core.headers(self._token)
         url = self._client._watchdog.get().nodes.current.url + self._path
         # The garbage collector may call this while a request holds the lock of the client's connections.
-        async with self._client._connect() as http:
+        async with self._client._connector.create_httpx() as http:
             for action in ("ack", "release"):
                 with suppress(httpx.TransportError):
                     await http.post(f"{url}/{action}", json=body, headers=headers, timeout=RELEASE_SECONDS)
@@ -701,6 +579,7 @@ class _AsyncWriter:
 
     def __init__(self, client: AsyncStarcite, session: str, run: int | None = None) -> None:
         self._client, self._session, self._run = client, session, run
+        self._append_path = session_path(session, "append")
         self._outboxes, self._is_for_run = Local(async_current_owner, partial(Outbox, run)), run is not None
         #: Whether a reader has asked the run to stop.
         self.is_stopped = False
@@ -750,13 +629,13 @@ class _AsyncWriter:
         for place, event in enumerate(batch):
             if others := sorted(event.keys() - known):
                 text = f"in `events[{place}]`, `{others[0]}` is not a member of an event in a batch"
-                raise StarciteError(f"POST {session_path(self._session, 'append')}", "invalid_event", text)
+                raise StarciteError(f"POST {self._append_path}", "invalid_event", text)
         return self._enqueue(Pending(batch, key=key, is_batch=True, expected_seq=expected_seq))
 
     def _enqueue(self, pending: Pending) -> Pending:
         outbox = self._outboxes.get()
         if outbox.put(pending):
-            outbox.sender = async_start(partial(self._send, outbox))
+            outbox.sender = async_start_brief(partial(self._send, outbox))
         return pending
 
     async def flush(self) -> None:
@@ -805,7 +684,7 @@ class _AsyncWriter:
     async def _upload(self, outbox: Outbox, segment: Segment) -> None:
         route, body = self._client._route, _AsyncUploadBody(segment, self._streams)
         producer, number = outbox.upload()
-        path = session_path(self._session, "append")
+        path = self._append_path
         query = parameters(run=self._run, producer_id=producer, producer_seq=number)
         # Both calls share the knowledge that an attempt may have stored parts.
         tries = core.Tries(self._client._retry_seconds)
@@ -835,7 +714,7 @@ class _AsyncWriter:
             self.prober = async_start(self._probe)
 
     async def _probe(self) -> None:
-        client, path = self._client, session_path(self._session, "append")
+        client, path = self._client, self._append_path
         query, once = parameters(producer_id=secrets.token_urlsafe(12), producer_seq=1), core.Tries(0)
         try:
             answer = await client._request("POST", path, query=query, upload=_probe_body, tries=once, is_for_run=True)
@@ -908,14 +787,14 @@ class _AsyncWriter:
         own = [event for event in stored if event is first or event.get("producer_id") == key]
         if (receipts := first_receipts(call.texts, own, page["last_seq"])) is None:
             text = f"the key {key!r} was already used with different content, at seq {first['seq']}"
-            raise StarciteError(f"POST {session_path(self._session, 'append')}", "idempotency_conflict", text, 409)
+            raise StarciteError(f"POST {self._append_path}", "idempotency_conflict", text, 409)
         return {"events": receipts}
 
     async def _read(self, query: dict[str, str]) -> t.EventPage:
         return cast(t.EventPage, await self._client._request("GET", session_path(self._session, "events"), query=query))
 
     async def _post(self, request: Request) -> Any:
-        path = session_path(self._session, "append")
+        path = self._append_path
         try:
             return await self._client._request("POST", path, request.guarded_body(), is_for_run=self._is_for_run)
         except StarciteError as error:
@@ -1027,7 +906,7 @@ class AsyncSession:
         With a token, the server refuses any `actor` but the token's principal. `metadata`, `refs` and `source` are for
         your application."""
         pending = self._writer.put({"type": type, "payload": payload, **fields}, key, expected_seq)
-        (receipt,) = await wrap_future(pending)
+        (receipt,) = await async_result(pending)
         return cast(t.Receipt, receipt)
 
     async def append_batch(
@@ -1035,7 +914,7 @@ class AsyncSession:
     ) -> list[t.Receipt]:
         """Appends 1 to 1,000 events exactly once. The server stores all of them in a row, or none."""
         pending = self._writer.put_batch(events, key, expected_seq)
-        return cast(list[t.Receipt], await wrap_future(pending))
+        return cast(list[t.Receipt], await async_result(pending))
 
     async def events(
         self,
@@ -1454,11 +1333,7 @@ class AsyncRun:
         return parts.finish()
 
     async def _stored(self, pending: Pending) -> list[t.Receipt]:
-        # Async only: awaiting a finished future would cost each token a system call and turns of the event loop.
-        if not pending.done():
-            await wrap_future(pending)
-
-        receipts = pending.result()
+        receipts = await async_result(pending)
         if self.is_stopped:
             # Async only
             self._block.is_told = True

@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import queue
 import threading
 import time
 from collections.abc import Awaitable, Callable, Collection, Coroutine
+from concurrent.futures import Future
 from contextlib import suppress
+from contextvars import copy_context
+from functools import partial
 from inspect import isawaitable
 from typing import Any
 
 import anyio
+
+from ._local import Local, current_owner
+
+#: How long a thread waits for another brief function.
+IDLE_THREAD_SECONDS = 1.0
 
 
 class Block:
@@ -73,6 +82,92 @@ def start(function: Callable[[], None]) -> threading.Thread:
     thread = threading.Thread(target=function, name="starcite", daemon=True)
     thread.start()
     return thread
+
+
+#: A task costs too little for a reuse.
+async_start_brief = async_start
+
+
+def start_brief(function: Callable[[], None]) -> _Job:
+    """Like `start`, but reuses a thread. A new one costs more than a request."""
+    job = _Job(function)
+    _workers.get().run(job)
+    return job
+
+
+class _Job:
+    def __init__(self, function: Callable[[], None]) -> None:
+        # The thread's own context may be that of another caller.
+        self._function: Callable[[], None] | None = partial(copy_context().run, function)
+        self._running = threading.Lock()
+        self._running.acquire()
+
+    def run(self) -> None:
+        function, self._function = self._function, None
+        assert function is not None, "a job runs once"
+        try:
+            function()
+        finally:
+            self._running.release()
+
+    def join(self) -> None:
+        with self._running:
+            pass
+
+
+class _Workers:
+    """The threads of one process. A job never waits for one, and there is no lock that a finalizer could meet."""
+
+    def __init__(self) -> None:
+        #: The inboxes of the idle threads. The latest gets the next job, so that the others can end.
+        self._idle: dict[queue.SimpleQueue[_Job], bool] = {}
+        self._has_gevent = current_owner().process.has_gevent
+
+    def run(self, job: _Job) -> None:
+        # A greenlet is cheap, and it could not serve another native thread.
+        if self._has_gevent:
+            start(job.run)
+            return
+        try:
+            inbox, _ = self._idle.popitem()
+        except KeyError:
+            inbox = queue.SimpleQueue()
+            start(partial(self._work, inbox))
+        inbox.put(job)
+
+    def _work(self, inbox: queue.SimpleQueue[_Job]) -> None:
+        while True:
+            try:
+                job = inbox.get(timeout=IDLE_THREAD_SECONDS)
+            except queue.Empty:
+                # Otherwise a caller has just taken the inbox.
+                if self._idle.pop(inbox, False):
+                    return
+            else:
+                job.run()
+                self._idle[inbox] = True
+
+
+_workers = Local(current_owner, _Workers)
+
+
+async def async_result(future: Future[Any]) -> Any:
+    """Waits for a future that a task of this loop completes. A cancellation reaches the future. `asyncio.wrap_future`
+    expects a thread, and so costs system calls and turns of the loop."""
+    if not future.done():
+        done = asyncio.get_running_loop().create_future()
+        future.add_done_callback(lambda _: None if done.done() else done.set_result(None))
+        try:
+            await done
+        except asyncio.CancelledError:
+            future.cancel()
+            raise
+    return future.result()
+
+
+def result(future: Future[Any]) -> Any:
+    """The same without asyncio."""
+    return future.result()
 
 
 async def async_finished(tasks: Collection[asyncio.Task[None]], seconds: float) -> set[asyncio.Task[None]]:

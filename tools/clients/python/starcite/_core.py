@@ -8,7 +8,7 @@ import random
 import re
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Any, TypeGuard
+from typing import Any, NamedTuple, TypeGuard
 from urllib.parse import quote
 from uuid import UUID
 
@@ -53,6 +53,23 @@ PASSING = {None, 429, *PROXY_TIMEOUTS, *range(500, 600)}
 Types = str | Iterable[str] | None
 Token = str | Callable[[], str] | None
 AsyncToken = str | Callable[[], str | Awaitable[str]] | None
+
+
+class Response(NamedTuple):
+    """A whole response. That of httpx costs a fifth of an append."""
+
+    status: int
+    #: By names in lower case.
+    headers: Mapping[str, str]
+    content: bytes
+
+    @classmethod
+    def of(cls, response: httpx.Response) -> Response:
+        return cls(response.status_code, response.headers, response.content)
+
+    @property
+    def is_success(self) -> bool:
+        return 200 <= self.status < 300
 
 
 class StarciteError(Exception):
@@ -150,9 +167,9 @@ def no_token(request: str) -> StarciteError:
     return StarciteError(request, "no_token", "the token has invalid characters; it may be an endpoint's error page")
 
 
-def refusal(request: str, response: httpx.Response) -> StarciteError:
+def refusal(request: str, response: Response) -> StarciteError:
     """The error that a response tells."""
-    status = response.status_code
+    status = response.status
     try:
         details = json.loads(response.content)
         if SUBSCRIPTIONS in request and isinstance(details["error"], dict):
@@ -182,15 +199,15 @@ def _is_servers_status(status: int, code: str) -> bool:
     return status <= 500 or status == 503
 
 
-def foreign(request: str, response: httpx.Response) -> StarciteError:
+def foreign(request: str, response: Response) -> StarciteError:
     """The error for a proxy's response. A proxy that gives up does not know what the server did."""
-    status = response.status_code
-    error = StarciteError(request, "bad_answer", response.text[:200], status)
+    status = response.status
+    error = StarciteError(request, "bad_answer", response.content.decode(errors="replace")[:200], status)
     error.may_be_done = response.is_success or status >= 500 or status in PROXY_TIMEOUTS
     return error
 
 
-def life_of(request: str, headers: httpx.Headers) -> str:
+def life_of(request: str, headers: Mapping[str, str]) -> str:
     """The `created_at` of a response's session. Without it, a reader could continue in a later session of that id."""
     if LIFE_HEADER not in headers:
         text = f"the response lacks the header {LIFE_HEADER}; a proxy must pass it on"

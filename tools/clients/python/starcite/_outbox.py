@@ -34,8 +34,8 @@ def _encode_value(value: object) -> bytes:
 
 
 def _numbered(texts: list[bytes], producer: str, first: int) -> list[bytes]:
-    named = _encode({"producer_id": producer})[1:-1]
-    return [b'%s,%s,"producer_seq":%d}' % (text[:-1], named, n) for n, text in enumerate(texts, first)]
+    named = _encode_value(producer)
+    return [b'%s,"producer_id":%s,"producer_seq":%d}' % (text[:-1], named, n) for n, text in enumerate(texts, first)]
 
 
 def _with_key(texts: list[bytes], key: str) -> list[bytes]:

@@ -1,4 +1,4 @@
-"""The client without asyncio. `generate.py` makes this file of `_async.py`."""
+"""For the client without asyncio. `generate.py` makes this file of `_async.py`."""
 
 from __future__ import annotations
 
@@ -8,23 +8,28 @@ import secrets
 import time
 from collections import OrderedDict, deque
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, suppress
 from functools import partial
-from http.cookiejar import CookieJar
 from math import inf
 from os import PathLike
-from ssl import SSLContext
 from time import monotonic
 from types import TracebackType
 from typing import Any, Literal, Unpack, cast
 from urllib.parse import quote
-from weakref import WeakKeyDictionary
 
 import httpx
 
 from . import _core as core
 from . import types as t
-from ._background import Repeated, Signal, close, finished, start
+from ._background import (
+    Repeated,
+    Signal,
+    close,
+    finished,
+    result,
+    start,
+    start_brief,
+)
 from ._chunks import failure_of
 from ._core import RunStopped, StarciteError, is_run_event, parameters, session_path
 from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
@@ -32,9 +37,10 @@ from ._filters import shows, with_run_bounds
 from ._joins import first_seq, prepend
 from ._keys import KEY_CONFLICTS, SEARCH_EVENTS, first_receipts, run_of, searched_type
 from ._local import Local, current_owner
-from ._nodes import Node, checked_urls
+from ._nodes import checked_urls
 from ._outbox import Outbox, PartEncoder, Pending, Pipe, Request, Segment, is_invalid
 from ._route import PROBE_PAUSE_SECONDS, rejects_streams, route_to
+from ._sync_connections import Attempt, Connector, Pool, Upload, tracing
 from ._text import Parts
 from ._tls import shared_tls
 from ._turns import ChatTurn, History
@@ -43,8 +49,6 @@ from ._watchdog import Answer, watchdog_of
 #: The server's default and limit for the events of a page.
 PAGE_EVENTS_DEFAULT = 100
 PAGE_EVENTS_MAX = 1_000
-#: How many connections stay open for the next requests.
-IDLE_POOLS_MAX = 100
 #: How often an upload checks whether the server has responded early, or the connection has ended.
 UPLOAD_CHECK_SECONDS = 0.2
 #: By default, the least time between two batches of a stream.
@@ -93,8 +97,8 @@ class Starcite:
         self._route = route_to(" ".join(self._urls))
         tls = shared_tls(ca_file)
         self._watchdog = watchdog_of(self._urls, tls)
-        self._connect = partial(_connect, tls, compression)
-        self._pools = Local(current_owner, partial(_Pools, self._connect))
+        self._connector = Connector(tls, self._watchdog, compression)
+        self._pools = Local(current_owner, partial(Pool, self._connector))
         self._endings = Local(current_owner, _Endings)
         #: By session, the resumable runs that were cancelled here and may still be active.
         self._abandoned: OrderedDict[str, int] = OrderedDict()
@@ -305,14 +309,13 @@ class Starcite:
         held_seconds: float = 0.0,
         is_for_run: bool = False,
         lease_token: str | None = None,
-        upload: Callable[[Callable[[], bool]], Iterable[bytes] | bytes] | None = None,
+        upload: Upload | None = None,
         tries: core.Tries | None = None,
-    ) -> tuple[Any, httpx.Headers]:
+    ) -> tuple[Any, Mapping[str, str]]:
         """The same with the headers of the response. `upload` returns the body of each attempt."""
-        content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-        tries, pools = tries or core.Tries(self._retry_seconds, is_repeatable), self._pools.get()
-        watchdog = self._watchdog.get()
-        is_traced = watchdog.is_enabled or (is_for_run and self._streams_uploads is not False)
+        content = b"" if body is None else body if isinstance(body, bytes) else json.dumps(body).encode()
+        tries, pool = tries or core.Tries(self._retry_seconds, is_repeatable), self._pools.get()
+        watchdog = pool.watchdog
         while True:
             token = lease_token or self._ask_token(f"{method} {path}", tries)
             if self._is_closed:
@@ -322,36 +325,19 @@ class Starcite:
             timeout = watchdog.timeout(held_seconds + (seconds or core.ANSWER_SECONDS), tries.failures)
             if upload is not None:
                 headers["content-type"] = "application/x-ndjson"
+            attempt = Attempt(method, path, query, headers, upload or content, timeout)
             try:
-                with pools.borrow(is_for_run) as http:
-                    sent = content if upload is None else upload(partial(pools.has_input, http, node))
-                    traced = {"trace": partial(self._trace, node, http)} if is_traced else None
-                    url = node.url + path
-                    with watchdog.watch(node, held_seconds) as wait:
-                        response = http.request(
-                            method, url, content=sent, params=query, headers=headers, timeout=timeout, extensions=traced
-                        )
-                        wait.feed()
-                    # An upload may get this connection next.
-                    pools.add_connection(http, node, response.extensions["network_stream"])
+                response = pool.send(node, attempt, held_seconds, is_for_run)
             except httpx.TransportError as broken:
                 error = core.lost(f"{method} {path}", broken)
             else:
                 if response.is_success:
                     # What is not JSON comes from a proxy.
                     with suppress(ValueError):
-                        return response.json() if response.content else None, response.headers
+                        return json.loads(response.content) if response.content else None, response.headers
                 error = core.refusal(f"{method} {path}", response)
             watchdog.nodes.note_failure(node, error)
             self._recover(error, tries, token)
-
-    def _trace(self, node: Node, pool: httpx.Client | None, event: str, details: Mapping[str, Any]) -> None:
-        """Notes each new connection. httpx has no other way to reach one before its response."""
-        if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
-            stream = details["return_value"]
-            self._watchdog.get().add_connection(stream, node, current_owner().loop)
-            if pool is not None:
-                self._pools.get().add_connection(pool, node, stream)
 
     def _stream(
         self,
@@ -377,7 +363,7 @@ class Starcite:
             node = watchdog.nodes.current
             headers = core.headers(token, "text/event-stream", last_id)
             timeout = watchdog.timeout(core.SILENCE_SECONDS, tries.failures)
-            traced = {"trace": partial(self._trace, node, None)} if watchdog.is_enabled else None
+            traced = tracing(partial(self._connector.watch, node)) if watchdog.is_enabled else None
             if self._is_closed:
                 raise StarciteError(request, "closed", "the client was closed")
             try:
@@ -385,7 +371,7 @@ class Starcite:
                 # of its connections. So each stream has connections of its own.
                 with ExitStack() as watching, ExitStack() as connection:
                     wait = watching.enter_context(watchdog.watch(node))
-                    http = connection.enter_context(self._connect())
+                    http = connection.enter_context(self._connector.create_httpx())
                     opened = http.stream(
                         "GET", node.url + path, params=query, headers=headers, timeout=timeout, extensions=traced
                     )
@@ -394,7 +380,7 @@ class Starcite:
                         return
                     if response.status_code != 200:
                         response.read()
-                        raise core.refusal(request, response)
+                        raise core.refusal(request, core.Response.of(response))
                     messages, has_begun, has_recovered = core.Decoder(), False, False
                     for chunk in response.iter_bytes():
                         wait.feed()
@@ -434,77 +420,6 @@ class Starcite:
                 error = refused
                 watchdog.nodes.note_failure(node, error)
             self._recover(error, tries, token)
-
-
-def _connect(tls: Local[SSLContext], compression: bool) -> httpx.Client:
-    headers = {"user-agent": f"starcite-python/{core.VERSION}"}
-    if not compression:
-        # A backend is near its server, where gzip costs more than it saves.
-        headers["accept-encoding"] = "identity"
-    return httpx.Client(headers=headers, verify=tls.get())
-
-
-class _Pools:
-    """The connections of one process or event loop. Each request has a pool of httpx to itself, with at most one
-    connection for each node.
-
-    A shared pool scans all its connections for each waiting request. It also keeps the connection or the slot of a
-    request for good if that is cancelled at the wrong moment."""
-
-    def __init__(self, connect: Callable[[], httpx.Client]) -> None:
-        self._connect, self._is_closed = connect, False
-        #: A load balancer may choose the node by a cookie.
-        self._cookies = CookieJar()
-        #: The pools that no request is using. The last one has the warmest connection.
-        self._idle: deque[httpx.Client] = deque()
-        self._busy: set[httpx.Client] = set()
-        #: The network streams of each pool.
-        self._connections: WeakKeyDictionary[httpx.Client, dict[Node, Any]] = WeakKeyDictionary()
-
-    @contextmanager
-    def borrow(self, is_for_run: bool) -> Generator[httpx.Client, None, None]:
-        """The pool for one request. The appends of runs wait for no other request."""
-        turn: Any = nullcontext()
-        with turn:
-            try:
-                http = self._idle.pop()
-            except IndexError:
-                http = self._connect()
-                http.cookies = self._cookies
-            self._busy.add(http)
-            is_reusable = False
-            try:
-                yield http
-                is_reusable = True
-            finally:
-                self._busy.discard(http)
-                self._take_back(http, is_reusable)
-
-    def _take_back(self, http: httpx.Client, is_reusable: bool) -> None:
-        # The application's own cleanup can follow that of the pools.
-        if self._is_closed or not is_reusable:
-            http.close()
-            return
-        self._idle.append(http)
-        if len(self._idle) > IDLE_POOLS_MAX:
-            with suppress(IndexError):
-                self._idle.popleft().close()
-
-    def add_connection(self, http: httpx.Client, node: Node, stream: object) -> None:
-        self._connections.setdefault(http, {})[node] = stream
-
-    def has_input(self, http: httpx.Client, node: Node) -> bool:
-        """Whether the pool's connection has a response or has ended. httpx reads only after it has sent the body."""
-        stream = self._connections.get(http, {}).get(node)
-        return stream is not None and bool(stream.get_extra_info("is_readable"))
-
-    def close(self) -> None:
-        self._is_closed = True
-        for http in self._busy.copy():
-            http.close()
-        with suppress(IndexError):
-            while True:
-                self._idle.pop().close()
 
 
 class _Endings:
@@ -596,7 +511,7 @@ class _Lease:
         body, headers = {**self._wake, "through": self.through}, core.headers(self._token)
         url = self._client._watchdog.get().nodes.current.url + self._path
         # The garbage collector may call this while a request holds the lock of the client's connections.
-        with self._client._connect() as http:
+        with self._client._connector.create_httpx() as http:
             for action in ("ack", "release"):
                 with suppress(httpx.TransportError):
                     http.post(f"{url}/{action}", json=body, headers=headers, timeout=RELEASE_SECONDS)
@@ -653,6 +568,7 @@ class _Writer:
 
     def __init__(self, client: Starcite, session: str, run: int | None = None) -> None:
         self._client, self._session, self._run = client, session, run
+        self._append_path = session_path(session, "append")
         self._outboxes, self._is_for_run = Local(current_owner, partial(Outbox, run)), run is not None
         #: Whether a reader has asked the run to stop.
         self.is_stopped = False
@@ -702,13 +618,13 @@ class _Writer:
         for place, event in enumerate(batch):
             if others := sorted(event.keys() - known):
                 text = f"in `events[{place}]`, `{others[0]}` is not a member of an event in a batch"
-                raise StarciteError(f"POST {session_path(self._session, 'append')}", "invalid_event", text)
+                raise StarciteError(f"POST {self._append_path}", "invalid_event", text)
         return self._enqueue(Pending(batch, key=key, is_batch=True, expected_seq=expected_seq))
 
     def _enqueue(self, pending: Pending) -> Pending:
         outbox = self._outboxes.get()
         if outbox.put(pending):
-            outbox.sender = start(partial(self._send, outbox))
+            outbox.sender = start_brief(partial(self._send, outbox))
         return pending
 
     def flush(self) -> None:
@@ -757,7 +673,7 @@ class _Writer:
     def _upload(self, outbox: Outbox, segment: Segment) -> None:
         route, body = self._client._route, _UploadBody(segment, self._streams)
         producer, number = outbox.upload()
-        path = session_path(self._session, "append")
+        path = self._append_path
         query = parameters(run=self._run, producer_id=producer, producer_seq=number)
         # Both calls share the knowledge that an attempt may have stored parts.
         tries = core.Tries(self._client._retry_seconds)
@@ -787,7 +703,7 @@ class _Writer:
             self.prober = start(self._probe)
 
     def _probe(self) -> None:
-        client, path = self._client, session_path(self._session, "append")
+        client, path = self._client, self._append_path
         query, once = parameters(producer_id=secrets.token_urlsafe(12), producer_seq=1), core.Tries(0)
         try:
             answer = client._request("POST", path, query=query, upload=_probe_body, tries=once, is_for_run=True)
@@ -860,14 +776,14 @@ class _Writer:
         own = [event for event in stored if event is first or event.get("producer_id") == key]
         if (receipts := first_receipts(call.texts, own, page["last_seq"])) is None:
             text = f"the key {key!r} was already used with different content, at seq {first['seq']}"
-            raise StarciteError(f"POST {session_path(self._session, 'append')}", "idempotency_conflict", text, 409)
+            raise StarciteError(f"POST {self._append_path}", "idempotency_conflict", text, 409)
         return {"events": receipts}
 
     def _read(self, query: dict[str, str]) -> t.EventPage:
         return cast(t.EventPage, self._client._request("GET", session_path(self._session, "events"), query=query))
 
     def _post(self, request: Request) -> Any:
-        path = session_path(self._session, "append")
+        path = self._append_path
         try:
             return self._client._request("POST", path, request.guarded_body(), is_for_run=self._is_for_run)
         except StarciteError as error:
@@ -977,7 +893,7 @@ class Session:
         With a token, the server refuses any `actor` but the token's principal. `metadata`, `refs` and `source` are for
         your application."""
         pending = self._writer.put({"type": type, "payload": payload, **fields}, key, expected_seq)
-        (receipt,) = pending.result()
+        (receipt,) = result(pending)
         return cast(t.Receipt, receipt)
 
     def append_batch(
@@ -985,7 +901,7 @@ class Session:
     ) -> list[t.Receipt]:
         """Appends 1 to 1,000 events exactly once. The server stores all of them in a row, or none."""
         pending = self._writer.put_batch(events, key, expected_seq)
-        return cast(list[t.Receipt], pending.result())
+        return cast(list[t.Receipt], result(pending))
 
     def events(
         self,
@@ -1383,7 +1299,7 @@ class Run:
         return parts.finish()
 
     def _stored(self, pending: Pending) -> list[t.Receipt]:
-        receipts = pending.result()
+        receipts = result(pending)
         if self.is_stopped:
             raise RunStopped
         return cast(list[t.Receipt], receipts)

@@ -24,6 +24,7 @@ import httpx
 from ._background import start
 from ._local import Local, current_owner
 from ._nodes import AVOID_SECONDS, Node, Nodes
+from ._sockets import AsyncSocket, Socket
 
 #: How long a node may be quiet while a response or a token is due.
 QUIET_SECONDS = 1.0
@@ -104,7 +105,7 @@ class Watchdog:
             self._waits.discard(wait)
 
     def add_connection(self, stream: object, node: Node, loop: AbstractEventLoop | None) -> None:
-        """Takes a network stream of httpcore."""
+        """Takes one of the client's sockets, or a network stream of httpcore."""
         if self.is_enabled:
             self._connections[stream] = node, loop
 
@@ -181,7 +182,7 @@ def watchdog_of(urls: tuple[str, ...], tls: Local[SSLContext]) -> Local[Watchdog
 
 def _shut_down(stream: Any) -> None:
     with suppress(OSError):  # The connection has ended already.
-        connection = stream.get_extra_info("socket")
+        connection = stream.raw if isinstance(stream, Socket | AsyncSocket) else stream.get_extra_info("socket")
         if isinstance(connection, socket.socket):
             # A TLS socket's own method would drop its encryption while another thread uses it.
             socket.socket.shutdown(connection, socket.SHUT_RDWR)

@@ -128,8 +128,8 @@ def test_a_pipe_does_not_wait_for_tokens_that_are_stored(shared_server: Server) 
 def test_many_runs_append_in_parallel_and_reuse_their_connections(
     network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # httpx closes a connection after five idle seconds, so each slow round would open 60 more.
-    monkeypatch.setattr("httpx._config.DEFAULT_LIMITS.keepalive_expiry", None)
+    # The client drops a connection after five idle seconds, so each slow round would open 60 more.
+    monkeypatch.setattr("starcite._async_connections.IDLE_SECONDS_MAX", 3600)
 
     async def test() -> None:
         async with AsyncStarcite(network.url) as starcite, AsyncExitStack() as stack:

@@ -9,7 +9,8 @@ import reference
 
 
 def test_the_client_without_asyncio_is_up_to_date() -> None:
-    assert (generate.PACKAGE / "_sync.py").read_text() == generate.sync_client()
+    for path, text in generate.sync_client().items():
+        assert path.read_text() == text
 
 
 def test_types_are_those_of_the_server(shared_server: Server) -> None:

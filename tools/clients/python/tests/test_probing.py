@@ -174,8 +174,8 @@ def test_open_uploads_block_no_request_and_reuse_their_connections(
     network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_core, "ANSWER_SECONDS", 600.0)
-    monkeypatch.setattr("httpx._config.DEFAULT_LIMITS.keepalive_expiry", None)
-    monkeypatch.setattr("starcite._async.REQUESTS_MAX", 2)
+    monkeypatch.setattr("starcite._async_connections.IDLE_SECONDS_MAX", 3600)
+    monkeypatch.setattr("starcite._async_connections.REQUESTS_MAX", 2)
     assume_streaming(network.url)
 
     async def model(end: asyncio.Event) -> AsyncIterator[str]:

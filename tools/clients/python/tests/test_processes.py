@@ -7,8 +7,8 @@ import multiprocessing
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from typing import Any
 
-import httpx
 import pytest
 from conftest import Network, Server
 
@@ -89,12 +89,13 @@ def test_a_child_does_not_release_the_batch_of_its_parent(client: Starcite) -> N
 def test_a_handle_works_in_several_loops_and_their_children(shared_server: Server) -> None:
     starcite = AsyncStarcite(shared_server.url)
     chat = asyncio.run(starcite.create())
-    pools: list[httpx.AsyncClient] = []
+    sockets: list[Any] = []
 
     async def write() -> None:
         for _ in range(5):
             await chat.append("message", {})
-        pools.extend(starcite._pools.get()._idle)
+        idle: list[Any] = [one for ones in starcite._pools.get()._idle.values() for one, _ in ones]
+        sockets.extend(one._socket.raw for one in idle)
 
     async def fork() -> None:
         await write()
@@ -106,5 +107,5 @@ def test_a_handle_works_in_several_loops_and_their_children(shared_server: Serve
     asyncio.run(fork())
     events = asyncio.run(chat.events())["events"]
     assert (len(events), len({event["producer_id"] for event in events})) == (55, 10)
-    assert {pool.is_closed for pool in pools} == {True}
+    assert {socket.fileno() for socket in sockets} == {-1}
     assert len(starcite._pools._values) == 1

@@ -188,10 +188,7 @@ def check(url: str, test: Callable[[AsyncStarcite], Coroutine[Any, Any, None]]) 
 
             async with (await starcite.create()).run() as run:
                 assert await run.pipe(Case(starcite.session("none"), Random(0)).words()) == "abcd"
-            pools = starcite._pools.get()
-            clients: list[Any] = [*pools._idle, *pools._busy]
-            connections = [one for http in clients for one in http._transport._pool.connections]
-            assert [one for one in connections if not (one.is_idle() or one.is_closed())] == []
+            assert not starcite._pools.get()._busy
         async with asyncio.timeout(DEADLINE_SECONDS):
             while len(asyncio.all_tasks()) > 1 or open_sockets() > sockets:
                 gc.collect()
@@ -206,7 +203,14 @@ def check(url: str, test: Callable[[AsyncStarcite], Coroutine[Any, Any, None]]) 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_cancelled_calls_leave_nothing_behind(shared_server: Server, seed: int) -> None:
+def test_cancelled_calls_leave_nothing_behind(
+    shared_server: Server, seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if seed % 4 == 3:
+        # Requests through a proxy use httpx. The server accepts their form too.
+        monkeypatch.setenv("http_proxy", shared_server.url)
+        monkeypatch.setenv("no_proxy", "")
+
     async def one(starcite: AsyncStarcite, number: int) -> None:
         case = Case(await starcite.create(), Random(f"{seed} {number}"))
         work = answer if number % 4 else read

@@ -85,7 +85,11 @@ fn a_killed_worker_bills_every_answer() {
 }
 
 fn python(folder: &Path, file: &str) -> Command {
-    let paths = [source("../clients/python"), python_package("httpx", "0.29.0")];
+    let paths = [
+        source("../clients/python"),
+        python_package("httpx", "0.29.0"),
+        python_package("httptools", "0.9.0"),
+    ];
     let mut command = Command::new("python3");
     command.env("PYTHONPATH", std::env::join_paths(paths).expect("paths"));
     command.arg(file).current_dir(folder);
