@@ -29,33 +29,37 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The role of a valid name, in any case.
-    #[inline(always)]
-    pub(crate) fn of(name: &str) -> Role {
-        // In a valid name, the added bit makes only capitals into letters or hyphens. Without an
-        // early exit, the compiler compares many bytes at once.
-        macro_rules! is {
-            ($($known:literal)|+) => {
-                $((name.len() == $known.len() && name.bytes().zip($known.bytes())
-                    .fold(true, |all, (byte, known)| all & (byte | 0x20 == known))))||+
-            };
+    /// The role of a name in lower case.
+    #[inline]
+    fn of(name: &[u8]) -> Role {
+        match name {
+            b"host" => Role::Host,
+            b"origin" => Role::Origin,
+            b"authorization" => Role::Authorization,
+            b"accept" => Role::Accept,
+            b"content-type" => Role::ContentType,
+            b"content-encoding" => Role::ContentEncoding,
+            b"content-length" => Role::ContentLength,
+            b"connection" => Role::Connection,
+            b"transfer-encoding" | b"expect" | b"upgrade" => Role::Framing,
+            b"if-match" | b"if-none-match" | b"if-unmodified-since" | b"idempotency-key" => {
+                Role::Condition
+            }
+            b"traceparent" => Role::TraceParent,
+            b"x-request-id" => Role::RequestId,
+            _ => Role::Other,
         }
-        match () {
-            () if is!("host") => Role::Host,
-            () if is!("origin") => Role::Origin,
-            () if is!("authorization") => Role::Authorization,
-            () if is!("accept") => Role::Accept,
-            () if is!("content-type") => Role::ContentType,
-            () if is!("content-encoding") => Role::ContentEncoding,
-            () if is!("content-length") => Role::ContentLength,
-            () if is!("connection") => Role::Connection,
-            () if is!("transfer-encoding" | "expect" | "upgrade") => Role::Framing,
-            () if is!("if-match" | "if-none-match" | "if-unmodified-since") => Role::Condition,
-            () if is!("idempotency-key") => Role::Condition,
-            () if is!("traceparent") => Role::TraceParent,
-            () if is!("x-request-id") => Role::RequestId,
-            () => Role::Other,
-        }
+    }
+
+    /// The role of a name as the client has written it.
+    #[inline]
+    pub(crate) fn of_any_case(name: &str) -> Role {
+        // Longer than any name with a role. A fixed length converts in a few instructions.
+        let mut lower = [0; 32];
+        let Some(begin) = lower.get_mut(..name.len()) else { return Role::Other };
+        begin.copy_from_slice(name.as_bytes());
+        lower.make_ascii_lowercase();
+        Role::of(&lower[..name.len()])
     }
 }
 
@@ -82,7 +86,7 @@ impl Summary {
         let (mut hosts, mut has_other_accept, mut has_other_content) = (0, false, false);
         let (mut has_trace, mut has_condition, mut has_origin) = (false, false, false);
         for (name, value) in request.headers() {
-            match Role::of(name.as_str()) {
+            match Role::of(name.as_str().as_bytes()) {
                 Role::Host => hosts += 1,
                 Role::Accept => has_other_accept |= !is_usual_accept(value.as_bytes()),
                 Role::ContentType => has_other_content |= value != "application/json",

@@ -75,7 +75,7 @@ impl DirectRequest {
         let (mut length, mut content_type) = (None, None);
         let (mut parent, mut request_id) = (None, None);
         for httparse::Header { name, value } in &*head.headers {
-            let field = match Role::of(name) {
+            let field = match Role::of_any_case(name) {
                 Role::Host => &mut host,
                 Role::Origin => &mut origin,
                 Role::Authorization => &mut authorization,

@@ -6,14 +6,14 @@ use std::task::{Context, Waker};
 
 use hyper::header::{HeaderMap, HeaderValue};
 
-use crate::headers::trace::{TRACEPARENT, Trace, Traced};
+use crate::headers::trace::{Trace, Traced};
 
 const ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
 fn has_trace_id(parents: &[&str]) -> bool {
     let mut headers = HeaderMap::new();
     for parent in parents {
-        headers.append(TRACEPARENT, HeaderValue::from_str(&parent.replace("ID", ID)).unwrap());
+        headers.append("traceparent", HeaderValue::from_str(&parent.replace("ID", ID)).unwrap());
     }
     let trace = Trace::take(&mut headers);
     assert!(headers.is_empty());

@@ -86,7 +86,9 @@ const TARGETS: &[&str] = &[
 
 #[test]
 fn both_paths_agree_without_tokens() {
-    compare(Special { local_only: true, ..Special::default() }, "", &["host: page.example"]);
+    let impostors = || vec!["host: page.example".to_owned()];
+    let credentials = || Credentials { valid: String::new(), impostors: impostors() };
+    compare(&Special { local_only: true, ..Special::default() }, credentials);
 }
 
 #[test]
@@ -105,29 +107,36 @@ fn both_paths_agree_with_tokens() {
         let issued = tokens.issue(request, None).unwrap();
         format!("authorization: Bearer {}", issued["token"].as_str().unwrap())
     };
-    let all = "session:create,session:read,session:append";
-    let (valid, reader, foreign) =
-        (header("a", all), header("a", "session:read"), header("b", all));
-    let others = [
-        &reader,
-        &foreign,
-        &valid[..valid.len() - 1],
-        &valid.replace("Bearer", "bearer "),
-        "authorization: Basic YTpi",
-        "authorization:",
-        "authorization: Bearer \u{e4}",
-        "x-no-token: 1",
-    ];
-    let special = Special { auth, own_tokens: Some(settings), ..Special::default() };
-    compare(special, &format!("{valid}\r\n"), &others);
+    // Each case has its own tokens, because the server throttles a token's repeated refusals.
+    let credentials = || {
+        let all = "session:create,session:read,session:append";
+        let valid = header("a", all);
+        let mut impostors = vec![
+            header("a", "session:read"),
+            header("b", all),
+            valid[..valid.len() - 1].to_owned(),
+            valid.replace("Bearer", "bearer "),
+        ];
+        let values = ["Basic YTpi", "", "Bearer \u{e4}"];
+        impostors.extend(values.map(|value| format!("authorization: {value}")));
+        impostors.push("x-no-token: 1".to_owned());
+        Credentials { valid: valid + "\r\n", impostors }
+    };
+    compare(&Special { auth, own_tokens: Some(settings), ..Special::default() }, credentials);
 }
 
-/// `credentials` are the lines that let a request in, and `impostors` are sent in their place.
-fn compare(special: Special, credentials: &str, impostors: &[&str]) {
+struct Credentials {
+    /// The lines that let a request in.
+    valid: String,
+    /// Lines that are sent in their place.
+    impostors: Vec<String>,
+}
+
+fn compare(special: &Special, credentials: impl Fn() -> Credentials) {
     let [mut direct, mut hyper] = [false, true].map(|is_hyper_only| {
         let paths = Arc::new(Paths { is_hyper_only, ..Paths::default() });
         let server = Server::special(Special { paths, ..special.clone() });
-        Side { other: server.connect(), server, credentials }
+        Side { other: server.connect(), server }
     });
     let given = |name: &str| env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seeds = match given("STARCITE_FUZZ_SEED") {
@@ -138,9 +147,10 @@ fn compare(special: Special, credentials: &str, impostors: &[&str]) {
     for seed in seeds.clone() {
         let attempt = |attempt| {
             let session = format!("s{seed:06}{attempt}");
-            let mut case = Case::new(Dice::unsalted(2 * seed + u64::from(credentials.is_empty())));
-            case.generate(&session, credentials, impostors);
-            ([&mut direct, &mut hyper].map(|side| side.run(&case, &session)), case)
+            let Credentials { valid, impostors } = credentials();
+            let mut case = Case::new(Dice::unsalted(2 * seed + u64::from(valid.is_empty())));
+            case.generate(&session, &valid, &impostors);
+            ([&mut direct, &mut hyper].map(|side| side.run(&case, &session, &valid)), case)
         };
         // A core that has stood still refuses the changes of a client that has closed its half.
         let is_disturbed = |outcome: &String| outcome.contains("while the node was paused");
@@ -159,18 +169,17 @@ fn compare(special: Special, credentials: &str, impostors: &[&str]) {
     assert!(seeds.count() / 2 <= served && hyper.server.paths.direct() == 0);
 }
 
-struct Side<'a> {
+struct Side {
     /// It closes before its server stops.
     other: Client,
     server: Server,
-    credentials: &'a str,
 }
 
-impl Side<'_> {
+impl Side {
     /// All bytes that the server sends on the case's connection, and then the stored events.
-    fn run(&mut self, case: &Case, session: &str) -> String {
+    fn run(&mut self, case: &Case, session: &str, credentials: &str) -> String {
         let creation = format!(r#"{{"id":"{session}"}}"#);
-        assert!(self.ask("POST /v1/sessions", &creation).contains(session));
+        assert!(self.ask("POST /v1/sessions", credentials, &creation).contains(session));
         let mut client = self.server.connect();
         let mut sent = 0;
         for cut in &case.cuts {
@@ -182,12 +191,12 @@ impl Side<'_> {
         client.finish();
 
         let responses = String::from_utf8_lossy(&client.rest()).into_owned();
-        let events = self.ask(&format!("GET /v1/sessions/{session}/events"), "");
+        let events = self.ask(&format!("GET /v1/sessions/{session}/events"), credentials, "");
         without_times(format!("{responses}\n{events}"))
     }
 
-    fn ask(&mut self, target: &str, body: &str) -> String {
-        let (credentials, length) = (self.credentials, body.len());
+    fn ask(&mut self, target: &str, credentials: &str, body: &str) -> String {
+        let length = body.len();
         self.other.send(format!(
             "{target} HTTP/1.1\r\nhost: localhost\r\n{credentials}\
              content-length: {length}\r\n\r\n{body}"
@@ -217,7 +226,7 @@ impl Case {
         Case { dice, bytes: Vec::new(), cuts: Vec::new(), is_framed: true, producer_seq: 0 }
     }
 
-    fn generate(&mut self, session: &str, credentials: &str, impostors: &[&str]) {
+    fn generate(&mut self, session: &str, credentials: &str, impostors: &[String]) {
         let head = |line: &str| {
             let line = line.replace(SESSION, session);
             format!("{line} HTTP/1.1\r\nhost: localhost\r\n{credentials}")
@@ -233,7 +242,10 @@ impl Case {
                     let line = self.dice.pick(HARMLESS);
                     self.add_readable(&with(line));
                 }
-                8 => self.add_readable(&whole(&usual).replace("\r\n", "\n")),
+                8 => {
+                    let line_ends = usual.matches('\n').count() + 2;
+                    self.add_readable(&whole(&usual).replacen("\r\n", "\n", line_ends));
+                }
                 9 => self.add_readable(&format!("\r\n{}", whole(&usual))),
                 10 | 11 => self.add_readable(&(head("GET /v1/sessions/SESSION/events") + "\r\n")),
                 12 => self.add_readable(&format!(
@@ -246,7 +258,7 @@ impl Case {
                     self.add_refusable(&with(line));
                 }
                 14 | 15 => {
-                    let line = self.dice.pick(impostors);
+                    let line = &impostors[self.dice.index(impostors.len())];
                     let host = if line.starts_with("host") { "" } else { "host: localhost\r\n" };
                     let first = usual.split_inclusive('\n').next().unwrap();
                     self.add_refusable(&whole(&format!("{first}{host}{line}\r\n")));
@@ -295,7 +307,8 @@ impl Case {
         let length = self.dice.index(40);
         let payload = format!(r#""type":"t","payload":{{"x":"{}"}}"#, "x".repeat(length));
         match self.dice.below(12) {
-            0..4 => format!("{{{payload}}}"),
+            0 => format!("{{{payload}}}"),
+            1..4 => format!(r#"{{{payload},"idempotency_key":"k{}"}}"#, self.dice.below(20)),
             4..7 => {
                 // A retry, the next event, or a gap.
                 self.producer_seq += self.dice.pick(&[0, 1, 1, 1, 2]);

@@ -319,17 +319,23 @@ fn a_client_that_never_reads_its_responses_is_disconnected() {
 #[test]
 fn a_paused_node_refuses_only_the_changes_whose_clients_have_left() {
     let server = Server::start_with(&[]);
-    let create = |id: &str| {
+    let send = |path: &str, body| {
         let mut connection = Connection::open(server.address()).unwrap();
-        connection.send(&Request::post("/v1/sessions").json(&json!({"id": id})).bytes()).unwrap();
+        connection.send(&Request::post(path).json(&body).bytes()).unwrap();
         connection
     };
+    let create = |id: &str| send("/v1/sessions", json!({"id": id}));
+    let append = || send("/v1/sessions/old/append", json!({"type": "t", "payload": {}}));
+    create("old").receive("POST").unwrap().expect(201);
     server.signal(Signal::STOP);
     thread::sleep(Duration::from_secs(2));
-    let (mut left, mut waiting) = (create("left"), create("waiting"));
-    left.finish().unwrap();
+    // The appends take the direct path.
+    let mut pairs = [(create("left"), create("waiting")), (append(), append())];
+    pairs.iter_mut().for_each(|(left, _)| left.finish().unwrap());
     server.signal(Signal::CONT);
-    left.receive("POST").unwrap().refused(408, "request_timeout");
-    waiting.receive("POST").unwrap().expect(201);
+    for (left, waiting) in &mut pairs {
+        left.receive("POST").unwrap().refused(408, "request_timeout");
+        waiting.receive("POST").unwrap().expect(201);
+    }
     server.api().get("/v1/sessions/left").refused(404, "session_not_found");
 }

@@ -196,6 +196,9 @@ fn a_line_has_the_ids_of_its_own_request() {
     }
     assert_eq!(call(delete("/v1/sessions/s").header("traceparent", "invalid")), 401);
     expected.push(json!({"outcome": "denied", "trace_id": null}));
+    // It takes the direct path.
+    assert_eq!(call(traced(Request::post("/v1/sessions/s/append").json(&json!({})))), 401);
+    expected.push(json!({"action": "session.append", "trace_id": TRACE_ID, "request_id": "r"}));
 
     let target = format!("ws://{}/v1/socket/websocket?vsn=2.0.0&token={token}", server.address());
     let upgrade = ClientRequestBuilder::new(target.parse().unwrap());
