@@ -379,7 +379,7 @@ pub(crate) struct Append {
     #[arg(long, default_value = "1")]
     pub(crate) threads: NonZeroU32,
     /// Measure the device before and after each round, in the same directory and with the same
-    /// load.
+    /// load. With `--rate`, the device serves the same open loop.
     #[arg(long)]
     pub(crate) against_disk: bool,
     /// Apply the same load to other installed programs, in turns with the server.

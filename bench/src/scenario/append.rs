@@ -19,7 +19,7 @@ use crate::peer::PeerServer;
 use crate::redis::Entries;
 use crate::report::{Figure, Latencies, Report, Unit};
 use crate::request::{Target, payload};
-use crate::scenario::disk::{Probe, per_second, ratios};
+use crate::scenario::disk::{Probe, per_second, ratios, serve_open_loop};
 use crate::scenario::{
     DRAIN, Under, cpu_per_request, describe, errors, judge, lateness, mebibytes, quotient, rounds,
     seconds, target,
@@ -27,7 +27,7 @@ use crate::scenario::{
 use crate::server::Server;
 use crate::workload::{Appends, Lists, create_for_users, create_sessions};
 
-/// How long the device is measured before and after a round.
+/// How long the device is measured before and after a round of a closed loop.
 const PROBE: Duration = Duration::from_millis(500);
 /// Users of the sessions that are there beside the measured ones.
 const USERS: usize = 1000;
@@ -315,6 +315,27 @@ impl AppendShape {
         }
     }
 
+    /// Takes the half of the device's latencies that precedes or follows a round.
+    fn probe(&self, probe: &mut Probe, latencies: &mut Latencies) -> Result<(), String> {
+        match self.plan_pace {
+            Pace::Closed => probe.measure(PROBE, latencies),
+            // In the same total time, the device meets as many of its rare stalls as the server.
+            Pace::Open(rate) => {
+                serve_open_loop(rate, self.measured / 2, latencies, || probe.write().map(drop))
+            }
+        }
+    }
+
+    /// The rate and the latencies of a round, for the server and its peers alike.
+    fn figures(&self, outcome: &LoadResult) -> Vec<Figure> {
+        let mut figures: Vec<Figure> = self.speed(outcome.done).collect();
+        figures.extend(outcome.latencies.figures(""));
+        if matches!(self.plan_pace, Pace::Open(_)) {
+            figures.extend(lateness(outcome));
+        }
+        figures
+    }
+
     /// The clients of each thread.
     fn shares(&self) -> impl Iterator<Item = Range<usize>> {
         let until = |thread: usize| self.clients * thread / self.threads;
@@ -383,8 +404,7 @@ fn peer_round(
     let mut cpu = Vec::new();
     let outcome = shape.apply_to_peer(peer, &mut || cpu.push(peer.process.cpu()))?;
     let cpu = cpu.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let mut figures: Vec<Figure> = shape.speed(outcome.done).collect();
-    figures.extend(outcome.latencies.figures(""));
+    let mut figures = shape.figures(&outcome);
     figures.push(cpu_per_request(SERVER_CPU, cpu[1].saturating_sub(cpu[0]), outcome.done));
     figures.extend(errors(&outcome));
     Ok(Round { figures, latencies: outcome.latencies, done: outcome.done })
@@ -408,7 +428,7 @@ pub(crate) fn append_round(
     let _hogs = Hogs::start(background.hogs);
     let mut device = Latencies::default();
     if let Some(probe) = probe {
-        probe.measure(PROBE, &mut device)?;
+        shape.probe(probe, &mut device)?;
     }
     let mut server_cpu = Vec::new();
     let servers = &under.servers;
@@ -429,15 +449,11 @@ pub(crate) fn append_round(
     let (outcome, workloads) = appended.map_err(|failure| failure.to_string())?;
     let listed = listed.transpose().map_err(|failure| failure.to_string())?;
     if let Some(probe) = probe {
-        probe.measure(PROBE, &mut device)?;
+        shape.probe(probe, &mut device)?;
     }
     report.set("request_bytes", workloads.first().map_or(0, |appends| appends.request_bytes()));
     judge(&outcome, report);
-    let mut figures: Vec<Figure> = shape.speed(outcome.done).collect();
-    figures.extend(outcome.latencies.figures(""));
-    if matches!(shape.plan_pace, Pace::Open(_)) {
-        figures.extend(lateness(&outcome));
-    }
+    let mut figures = shape.figures(&outcome);
     if let Some((listed, _)) = &listed {
         judge(listed, report);
         figures.push(per_second("lists", listed.done, shape.measured));

@@ -2,11 +2,12 @@
 //! file of written zeros, with a linked sync, one at a time. The difference to a server's latency
 //! is the server's own.
 
-use std::io;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use model::aligned::AlignedBuffer;
 use model::limits::BLOCK_BYTES;
@@ -14,6 +15,7 @@ use runtime::{LogIo, SyncStrategy, direct};
 
 use crate::hog::Hogs;
 use crate::options::{Common, Disk};
+use crate::pace::Schedule;
 use crate::report::{Figure, Latencies, Report, Unit};
 use crate::request::prose::Prose;
 use crate::scenario::{rounds, seconds};
@@ -93,6 +95,38 @@ impl Probe {
         }
         Ok(())
     }
+}
+
+/// Serves an open loop for `time` like a server that does nothing but `write`. Each write covers
+/// all requests that are due when it begins, and a latency counts from the time at which its
+/// request was due.
+///
+/// Writes without a pause would not compare with a server's: a device is slower after a pause, and
+/// a stall delays every request that falls due meanwhile.
+///
+/// # Errors
+/// Those of `write`.
+pub(crate) fn serve_open_loop(
+    per_second: NonZeroU32,
+    time: Duration,
+    latencies: &mut Latencies,
+    mut write: impl FnMut() -> Result<(), String>,
+) -> Result<(), String> {
+    // The kernel would otherwise end each sleep up to 50 microseconds late.
+    rustix::thread::set_current_timer_slack(NonZeroU64::new(1))
+        .map_err(|error| format!("cannot set the timer's slack: {error}"))?;
+    let start = Instant::now();
+    let schedule = Schedule { start, per_second, thread: 0, threads: NonZeroU64::MIN };
+    let (mut served, requests) = (0, schedule.before(start + time));
+    while served < requests {
+        thread::sleep(schedule.intended(served).saturating_duration_since(Instant::now()));
+        let due = schedule.before(Instant::now()).clamp(served + 1, requests);
+        write()?;
+        let durable_at = Instant::now();
+        (served..due).for_each(|number| latencies.record(durable_at - schedule.intended(number)));
+        served = due;
+    }
+    Ok(())
 }
 
 /// The device's bytes a second for large synced writes and for large reads, one at a time.

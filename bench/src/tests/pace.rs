@@ -1,7 +1,10 @@
 use std::num::{NonZeroU32, NonZeroU64};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::pace::Schedule;
+use crate::report::Latencies;
+use crate::scenario::disk::serve_open_loop;
 
 fn schedules(start: Instant, per_second: u32, threads: u64) -> Vec<Schedule> {
     let per_second = NonZeroU32::new(per_second).unwrap();
@@ -47,4 +50,23 @@ fn counts_of_a_schedule_match_its_times() {
             }
         }
     }
+}
+
+#[test]
+fn a_stall_of_the_device_counts_for_every_request_that_it_delays() {
+    let (rate, time) = (NonZeroU32::new(1_000).unwrap(), Duration::from_millis(200));
+    let (mut latencies, mut writes) = (Latencies::default(), 0);
+    let began = Instant::now();
+    let served = serve_open_loop(rate, time, &mut latencies, || {
+        writes += 1;
+        thread::sleep(if writes == 1 { 3 * time / 4 } else { Duration::ZERO });
+        Ok(())
+    });
+    served.unwrap();
+
+    assert_eq!(latencies.count(), 200);
+    assert!(began.elapsed() >= Duration::from_millis(199), "no request is served early");
+    // The 150 requests of the stall share a write, and 100 of them wait for over 50 ms.
+    assert!(writes <= 52, "{writes}");
+    assert!(latencies.percentile("p50").unwrap() > 45_000.0);
 }
