@@ -39,7 +39,7 @@ impl Trace {
         if let Entry::Occupied(parents) = headers.entry(TRACEPARENT) {
             // Several headers are one list, which is no valid parent.
             let is_single = parents.iter().count() == 1;
-            parent = Some(parents.remove()).filter(|_| is_single);
+            parent = is_single.then_some(parents.remove());
         }
 
         let request_id = headers.remove(REQUEST_ID);
