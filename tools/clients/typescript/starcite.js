@@ -260,6 +260,137 @@ class Closing {
   }
 }
 
+// src/core/dispatch.js
+// Sends a request through the layer below Node's `fetch`, whose web streams cost more than the request. It is the same
+// dispatcher, so the connections, proxies, certificates and diagnostics are those of `fetch`.
+
+/** undici shares its dispatcher between its copies under this name. The number is the version of the interface. */
+const DISPATCHER = Symbol.for("undici.globalDispatcher.2")
+/** @type {Record<string, string | undefined>} */
+const DECOMPRESSIONS = { gzip: "gzip", deflate: "deflate", br: "brotli" }
+
+/**
+ * Like the global `fetch`, for a whole body and a response that is read at once. It calls `fetch` in other runtimes, and
+ * if a framework or a test has replaced that. The response has only the members that the client uses.
+ * @param {string} url
+ * @param {any} init with `method`, `headers`, `body` and `signal`
+ * @returns {Promise<Response>} @internal
+ */
+function fetchLean(url, init) {
+  // Node creates it at the first call of `fetch`.
+  const dispatcher = /** @type {any} */ (globalThis)[DISPATCHER]
+  const target = dispatcher && String(fetch).includes("internal/deps/undici") && URL.parse(url)
+  if (!target || !/^https?:$/.test(target.protocol) || target.username || target.password) {
+    return fetch(url, init)
+  }
+  const { method, body } = init
+  // Firewalls refuse requests without an agent.
+  const headers = { ...init.headers, "user-agent": "node" }
+  const request = {
+    origin: target.origin,
+    path: target.pathname + target.search,
+    method,
+    headers,
+    body,
+  }
+  return new Promise((resolve, reject) => {
+    const redirect = () => resolve(fetch(url, init))
+    dispatcher.dispatch(request, new Dispatched(init.signal, resolve, reject, redirect))
+  })
+}
+
+/** undici's handler for one request, and the reader of the response's body. */
+class Dispatched {
+  #resolve
+  #reject
+  #redirect
+  /** @type {{ abort(reason: unknown): void } | undefined} */ #controller
+  /** @type {Uint8Array[]} */ #pieces = []
+  #isComplete = false
+  /** @type {{ error: unknown } | undefined} */ #failure
+  /** @type {((value: void) => void) | undefined} */ #wake
+
+  /** @param {AbortSignal} signal @param {(response: any) => void} resolve @param {(error: unknown) => void} reject @param {() => void} redirect */
+  constructor(signal, resolve, reject, redirect) {
+    this.#resolve = resolve
+    this.#reject = reject
+    this.#redirect = redirect
+    // The signal serves only this request, so the listener can stay.
+    signal.addEventListener("abort", () => this.#abort(signal.reason))
+  }
+
+  getReader() {
+    return this
+  }
+
+  async read() {
+    while (this.#pieces.length === 0 && !this.#isComplete) {
+      if (this.#failure) throw this.#failure.error
+      await new Promise(resolve => (this.#wake = resolve))
+    }
+    const value = this.#pieces.shift()
+    return { done: value === undefined, value }
+  }
+
+  /** @param {{ abort(reason: unknown): void }} controller */
+  onRequestStart(controller) {
+    this.#controller = controller
+    // It was aborted while it waited for a connection.
+    if (this.#failure) controller.abort(this.#failure.error)
+  }
+
+  /** @param {unknown} _ @param {number} status @param {Record<string, string | string[] | undefined>} fields */
+  onResponseStart(_, status, fields) {
+    if (status < 200) return
+    if (300 <= status && status < 400 && fields.location) {
+      // Nothing was carried out, and `fetch` knows the rules for the next request.
+      this.#redirect()
+      return this.#abort(new Error("The request was redirected"))
+    }
+    const headers = { get: (/** @type {string} */ name) => fields[name]?.toString() ?? null }
+    // A proxy may compress although the client has not asked for it.
+    const format = DECOMPRESSIONS[headers.get("content-encoding") ?? ""]
+    const body = format ? this.#decompressed(format) : this
+    this.#resolve({ status, ok: status < 300, headers, body })
+  }
+
+  /** @param {unknown} _ @param {Uint8Array} piece */
+  onResponseData(_, piece) {
+    this.#pieces.push(piece)
+    this.#wake?.()
+  }
+
+  onResponseEnd() {
+    this.#isComplete = true
+    this.#wake?.()
+  }
+
+  /** @param {unknown} _ @param {unknown} error */
+  onResponseError(_, error) {
+    this.#failure ??= { error }
+    this.#reject(error)
+    this.#wake?.()
+  }
+
+  /** @param {unknown} reason */
+  #abort(reason) {
+    if (this.#isComplete || this.#failure) return
+    this.onResponseError(undefined, reason)
+    this.#controller?.abort(reason)
+  }
+
+  /** @param {any} format */
+  #decompressed(format) {
+    return new ReadableStream({
+      pull: async stream => {
+        const { done, value } = await this.read()
+        if (done) stream.close()
+        else stream.enqueue(value)
+      },
+    }).pipeThrough(new DecompressionStream(format))
+  }
+}
+
 // src/core/streaming.js
 // Finds out whether a request's body reaches the server as it is written. A proxy may buffer it, and so may a `fetch`.
 
@@ -881,7 +1012,9 @@ class Connection {
   ) {
     throwIfAborted(signal)
     const { url } = node
-    const { compression, fetch = globalThis.fetch } = this.#options
+    const { compression } = this.#options
+    const fetch =
+      this.#options.fetch ?? (accept || upload || compression ? globalThis.fetch : fetchLean)
     const { silenceMs = this.#options.silenceMs, needsResponse, isInAnswer } = own
     const { token, drop } =
       own.token === undefined ? await this.#tokens.get(signal) : { token: own.token }
@@ -908,7 +1041,7 @@ class Connection {
       silence.start(ms),
       unless(needsResponse ? undefined : signal, promise)
     )
-    let refusal = ""
+    let [refusal, isRead] = ["", false]
     /** @type {Response} */ let response
     const quietMs = () =>
       accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs
@@ -945,6 +1078,7 @@ class Connection {
         else refusal += piece
         watchdog?.start()
       }
+      isRead = true
       // So the server tells an EventSource that nothing follows.
       if (response.status === 204 && accept) {
         yield 'event: closed\ndata: {"reason":"session_closed"}\n\n'
@@ -968,7 +1102,8 @@ class Connection {
       forget()
       silence.close()
       watchdog?.close()
-      cut.abort()
+      // An abort is expensive. It would find nothing to end after a plain request's response.
+      if (!isRead || fetch !== fetchLean) cut.abort()
     }
     if (response.status === 401) drop?.()
     const retryAfterMs = 1000 * Number(response.headers.get("retry-after")) || 0

@@ -2,6 +2,7 @@
 /** @import * as options from "./options.js" */
 /** @import { NodeState } from "./nodes.js" */
 import { Closing } from "./closing.js"
+import { fetchLean } from "./dispatch.js"
 import { StarciteError, foreign, isPassing, refused, unanswered } from "./errors.js"
 import { Nodes } from "./nodes.js"
 import { throwIfAborted } from "./signals.js"
@@ -261,7 +262,9 @@ export class Connection {
   ) {
     throwIfAborted(signal)
     const { url } = node
-    const { compression, fetch = globalThis.fetch } = this.#options
+    const { compression } = this.#options
+    const fetch =
+      this.#options.fetch ?? (accept || upload || compression ? globalThis.fetch : fetchLean)
     const { silenceMs = this.#options.silenceMs, needsResponse, isInAnswer } = own
     const { token, drop } =
       own.token === undefined ? await this.#tokens.get(signal) : { token: own.token }
@@ -288,7 +291,7 @@ export class Connection {
       silence.start(ms),
       unless(needsResponse ? undefined : signal, promise)
     )
-    let refusal = ""
+    let [refusal, isRead] = ["", false]
     /** @type {Response} */ let response
     const quietMs = () =>
       accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs
@@ -325,6 +328,7 @@ export class Connection {
         else refusal += piece
         watchdog?.start()
       }
+      isRead = true
       // So the server tells an EventSource that nothing follows.
       if (response.status === 204 && accept) {
         yield 'event: closed\ndata: {"reason":"session_closed"}\n\n'
@@ -348,7 +352,8 @@ export class Connection {
       forget()
       silence.close()
       watchdog?.close()
-      cut.abort()
+      // An abort is expensive. It would find nothing to end after a plain request's response.
+      if (!isRead || fetch !== fetchLean) cut.abort()
     }
     if (response.status === 401) drop?.()
     const retryAfterMs = 1000 * Number(response.headers.get("retry-after")) || 0
