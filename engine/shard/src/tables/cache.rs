@@ -39,8 +39,8 @@ enum Cause {
 
 #[derive(Debug, Default)]
 pub(crate) struct PageCache {
-    /// Each page with the turn of its last use, and the same in that order.
-    pages: BTreeMap<PageId, (Arc<Page>, u64)>,
+    pages: BTreeMap<PageId, CachedPage>,
+    /// The same pages, by their last use.
     by_use: BTreeSet<(u64, PageId)>,
     bytes: u64,
     turn: u64,
@@ -52,8 +52,6 @@ pub(crate) struct PageCache {
     failures: BTreeMap<PageId, (u8, Cause)>,
     /// The last page that could not be read at all.
     failed: Option<PageId>,
-    /// The page that the scrub has requested last.
-    scrubbed: Option<PageId>,
     retry_at: Instant,
     /// Whether operations that have waited should retry.
     has_news: bool,
@@ -65,30 +63,36 @@ pub(crate) struct PageCache {
     pub(crate) found: Vec<TableDamage>,
 }
 
-impl PageSource for PageCache {
-    /// Requests nothing while too many reads are in flight. The caller retries after the next one.
+#[derive(Debug)]
+struct CachedPage {
+    page: Arc<Page>,
+    source: ReadSource,
+    /// The turn of its last use.
+    used: u64,
+}
+
+/// The pages as the disk has them. The kernel's copy may hide damage, or show zeros that a failed
+/// sync has never written.
+#[derive(Debug)]
+pub(crate) struct DiskPages<'a>(&'a mut PageCache);
+
+impl PageSource for DiskPages<'_> {
     fn page(&mut self, table: &Table, place: usize) -> Result<Arc<Page>, Unread> {
-        let id = (table.mark.number, place);
-        if let Some((page, used)) = self.pages.get_mut(&id) {
-            if *used != self.turn {
-                self.by_use.remove(&(std::mem::replace(used, self.turn), id));
-                self.by_use.insert((self.turn, id));
-            }
-            return Ok(Arc::clone(page));
-        }
-        let is_lost = |(count, cause): &_| READ_ATTEMPTS <= *count && *cause != Cause::Value;
-        if self.failures.get(&id).is_some_and(is_lost) {
-            return Err(Unread::Damaged(table.damage(place)));
-        }
-        if !self.is_busy() && self.in_flight.values().all(|(page, ..)| *page != id) {
-            let read = ReadId(FIRST_READ + self.reads);
-            self.reads += 1;
-            let source = self.source_of(id);
-            let (op, offset) = table.read(read, place..place + 1, source);
-            self.ops.push(op);
-            self.in_flight.insert(read, (id, source, offset, self.turn));
-        }
-        Err(Unread::Pending)
+        self.0.page_from(ReadSource::Disk, table, place)
+    }
+
+    fn reject(&mut self, table: &Table, place: usize) -> Unread {
+        self.0.reject(table, place)
+    }
+
+    fn is_busy(&self) -> bool {
+        self.0.is_busy()
+    }
+}
+
+impl PageSource for PageCache {
+    fn page(&mut self, table: &Table, place: usize) -> Result<Arc<Page>, Unread> {
+        self.page_from(ReadSource::Cache, table, place)
     }
 
     /// After the last attempt the page stays, since its other values may be intact.
@@ -107,6 +111,44 @@ impl PageSource for PageCache {
 }
 
 impl PageCache {
+    pub(crate) fn on_disk(&mut self) -> DiskPages<'_> {
+        DiskPages(self)
+    }
+
+    /// Requests nothing while too many reads are in flight. The caller retries after the next one.
+    fn page_from(
+        &mut self,
+        source: ReadSource,
+        table: &Table,
+        place: usize,
+    ) -> Result<Arc<Page>, Unread> {
+        let id = (table.mark.number, place);
+        if let Some(cached) = self.pages.get_mut(&id)
+            && (source == ReadSource::Cache || cached.source == ReadSource::Disk)
+        {
+            if cached.used != self.turn {
+                self.by_use.remove(&(std::mem::replace(&mut cached.used, self.turn), id));
+                self.by_use.insert((self.turn, id));
+            }
+            return Ok(Arc::clone(&cached.page));
+        }
+        let is_lost = |(count, cause): &_| READ_ATTEMPTS <= *count && *cause != Cause::Value;
+        if self.failures.get(&id).is_some_and(is_lost) {
+            return Err(Unread::Damaged(table.damage(place)));
+        }
+        if !self.is_busy() && self.in_flight.values().all(|(page, ..)| *page != id) {
+            let read = ReadId(FIRST_READ + self.reads);
+            self.reads += 1;
+            // Only the disk can show that a page is damaged, or that it is intact after all.
+            let is_suspect = self.failures.contains_key(&id) || self.failed == Some(id);
+            let source = if is_suspect { ReadSource::Disk } else { source };
+            let (op, offset) = table.read(read, place..place + 1, source);
+            self.ops.push(op);
+            self.in_flight.insert(read, (id, source, offset, self.turn));
+        }
+        Err(Unread::Pending)
+    }
+
     pub(crate) fn is_own(&self, read: ReadId) -> bool {
         self.in_flight.contains_key(&read)
     }
@@ -128,14 +170,12 @@ impl PageCache {
     pub(crate) fn done(&mut self, tables: &Tables, read: ReadId, bytes: Option<&[u8]>) {
         let (id, source, offset, _) = self.in_flight.remove(&read).expect("the read is in flight");
         self.has_news = true;
-        // The scrub has requested the page meanwhile.
-        if source == ReadSource::Cache && self.source_of(id) == ReadSource::Disk {
-            return;
-        }
         // A merge may have replaced the table meanwhile.
         let Some(table) = tables.files.iter().find(|table| table.mark.number == id.0) else {
             return;
         };
+        // What the disk has replaces a copy from the kernel's cache.
+        self.drop_page(table, id.1);
         let Some(page) = bytes.and_then(|bytes| table.page(id.1, bytes, offset)) else {
             if self.count_failure(table, id, bytes.map_or(Cause::Read, |_| Cause::Page)) {
                 self.failed = Some(id);
@@ -147,14 +187,8 @@ impl PageCache {
             self.damage.take_if(|damage| *damage == table.damage(id.1));
         }
         self.bytes += page.held_bytes();
-        self.pages.insert(id, (Arc::new(page), self.turn));
+        self.pages.insert(id, CachedPage { page: Arc::new(page), source, used: self.turn });
         self.by_use.insert((self.turn, id));
-    }
-
-    /// Only the disk can show that a page is damaged, or that it is intact after all.
-    fn source_of(&self, id: PageId) -> ReadSource {
-        let is_suspect = self.failures.contains_key(&id) || self.failed == Some(id);
-        if is_suspect || self.scrubbed == Some(id) { ReadSource::Disk } else { ReadSource::Cache }
     }
 
     /// Returns whether the page counts as damaged now.
@@ -175,18 +209,13 @@ impl PageCache {
         }
     }
 
-    /// Has the next use of a page read it from the disk.
-    pub(crate) fn reread_from_disk(&mut self, table: &Table, place: usize) {
-        self.scrubbed = Some((table.mark.number, place));
-        self.drop_page(table, place);
-    }
-
-    fn drop_page(&mut self, table: &Table, place: usize) {
+    /// Has the next use of a page read it again.
+    pub(crate) fn drop_page(&mut self, table: &Table, place: usize) {
         self.drop_pages((table.mark.number, place)..(table.mark.number, place + 1));
     }
 
     fn drop_pages(&mut self, pages: Range<PageId>) {
-        for (id, (page, used)) in self.pages.extract_if(pages, |_, _| true) {
+        for (id, CachedPage { page, used, .. }) in self.pages.extract_if(pages, |_, _| true) {
             self.by_use.remove(&(used, id));
             self.bytes -= page.held_bytes();
         }
@@ -219,7 +248,7 @@ impl PageCache {
             && used + KEPT_TURNS < kept_from(self.bytes)
         {
             self.by_use.pop_first();
-            self.bytes -= self.pages.remove(&id).expect("both have the page").0.held_bytes();
+            self.bytes -= self.pages.remove(&id).expect("both have the page").page.held_bytes();
         }
         self.turn += 1;
     }

@@ -272,7 +272,7 @@ fn examine(parts: &mut Parts, damage: TableDamage) -> Result<Finding, Unread> {
     if place == table.pages() {
         return Ok(rebuild);
     }
-    let page = match parts.pages.page(table, place) {
+    let page = match parts.pages.on_disk().page(table, place) {
         Err(Unread::Damaged(_)) => {
             let is_lost = |range: &HashRange| {
                 let range = KeyRange::records(placement, *range);
@@ -296,7 +296,7 @@ fn examine(parts: &mut Parts, damage: TableDamage) -> Result<Finding, Unread> {
         if entry.value.is_none_or(|value| decode(value).is_some()) {
             continue;
         }
-        match tables.get(parts.pages, entry.key, decode) {
+        match tables.get(&mut parts.pages.on_disk(), entry.key, decode) {
             // Erasure overwrites earlier versions.
             Ok(_) => {}
             Err(Unread::Pending) => return Err(Unread::Pending),

@@ -147,6 +147,28 @@ fn a_bad_copy_in_the_page_cache_is_no_damage() {
 }
 
 #[test]
+fn zeros_in_the_page_cache_do_not_count_as_erased() {
+    let after_deletion = || {
+        let mut world = with_chats(300);
+        world.answer(delete(&chat(7)));
+        world.restart_from_checkpoint()
+    };
+    let (mut erased, mut world) = (after_deletion(), after_deletion());
+    erased.finish_erasure();
+    let oldest = world.tables()[0];
+    let has_title = |world: &World| {
+        stored_text::find(&world.disk.files[&oldest], &format!("<of {}>", chat(7))).is_some()
+    };
+    assert!(has_title(&world) && !has_title(&erased));
+
+    // A failed sync leaves the zeros in the cache alone.
+    world.disk.page_cache.insert(oldest, erased.disk.files[&oldest].clone());
+    assert!(matches!(world.page(&chat(8)), Reply::Events { .. }));
+    world.finish_erasure();
+    assert!(!world.has_text_of(&chat(7)));
+}
+
+#[test]
 fn idle_sessions_leave_memory_and_a_start_loads_none() {
     let world = with_chats(300);
     let gauges = world.shard.gauges();

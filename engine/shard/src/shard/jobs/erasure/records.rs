@@ -88,7 +88,7 @@ impl Pass {
         let mut next = Next::Idle;
         let mut damaged = Vec::new();
         for range in ranges.split_off(ranges.len().saturating_sub(RANGES_PER_TURN)) {
-            match parts.machine.residency.tables.overridden(parts.pages, &range) {
+            match parts.machine.residency.tables.overridden(&mut parts.pages.on_disk(), &range) {
                 Ok(part) => {
                     for (file, value) in part.items {
                         values.entry(file).or_default().push(value);

@@ -117,9 +117,9 @@ impl Circle {
             return Some(Step::Check(FileCheck::of_table(table)));
         }
         if !std::mem::replace(&mut self.is_page_requested, true) {
-            parts.pages.reread_from_disk(table, place);
+            parts.pages.drop_page(table, place);
         }
-        match parts.pages.page(table, place) {
+        match parts.pages.on_disk().page(table, place) {
             Ok(page) => {
                 for entry in page.from(&[]).take_while(|it| it.key[0] == Section::Records as u8) {
                     if entry.value.is_some_and(|value| decode(entry.key, value).is_none()) {
@@ -139,7 +139,8 @@ impl Circle {
     /// damage.
     fn check_value(&mut self, parts: &mut Parts) -> Step {
         let key = self.undecoded.last().expect("a value is left");
-        match parts.machine.residency.tables.get(parts.pages, key, |it| decode(key, it)) {
+        let pages = &mut parts.pages.on_disk();
+        match parts.machine.residency.tables.get(pages, key, |it| decode(key, it)) {
             Ok(_) => {}
             Err(Unread::Pending) => return Step::Unfinished(Next::Idle),
             Err(Unread::Damaged(_)) => self.has_omissions = true,
