@@ -92,8 +92,9 @@ impl<'a> Batcher<'a> {
 
         let mut bytes_max = AUTOMATIC_BYTES_FIRST;
         while self.await_line() {
+            // A second line shows that batches could grow, even if the first one fills them.
             while self.unsent.len() < BATCH_EVENTS_MAX
-                && self.unsent_bytes <= bytes_max
+                && (self.unsent_bytes <= bytes_max || self.unsent.len() == 1)
                 && self.read_line(Wait::Never)
             {}
             let count = self.fitting(bytes_max);
