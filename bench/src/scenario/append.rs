@@ -317,13 +317,12 @@ impl AppendShape {
 
     /// Takes the half of the device's latencies that precedes or follows a round.
     fn probe(&self, probe: &mut Probe, latencies: &mut Latencies) -> Result<(), String> {
-        match self.plan_pace {
-            Pace::Closed => probe.measure(PROBE, latencies),
-            // In the same total time, the device meets as many of its rare stalls as the server.
-            Pace::Open(rate) => {
-                serve_open_loop(rate, self.measured / 2, latencies, || probe.write().map(drop))
-            }
-        }
+        let Pace::Open(rate) = self.plan_pace else { return probe.measure(PROBE, latencies) };
+        let mut write = || probe.write().map(drop);
+        // A server that has just started still prepares its log on the same device.
+        serve_open_loop(rate, self.warmup, &mut Latencies::default(), &mut write)?;
+        // In the same total time, the device meets as many of its rare stalls as the server.
+        serve_open_loop(rate, self.measured / 2, latencies, write)
     }
 
     /// The rate and the latencies of a round, for the server and its peers alike.
