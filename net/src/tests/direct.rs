@@ -224,6 +224,25 @@ fn a_body_that_looks_like_an_append_is_never_one() {
 }
 
 #[test]
+fn the_rest_of_a_head_that_hyper_has_begun_is_never_an_append() {
+    let server = start(Special::default());
+    let (mut client, mut other) = (server.connect(), server.connect());
+    let creation = "POST /v1/sessions HTTP/1.1\r\nhost: test\r\ncontent-length: 2\r\n\r\n{}";
+    for request in [READ, creation] {
+        for at in 0..request.len() {
+            // The last byte makes the next method `XPOST`.
+            for part in [&request[..at], &format!("{}X", &request[at..])] {
+                client.send(part);
+                let_read(&mut other);
+            }
+            assert!(client.response().unwrap().status < 300);
+            client.send(append("", EVENT));
+            assert_eq!(client.response().unwrap().status, 404, "{request:?} cut at {at}");
+        }
+    }
+}
+
+#[test]
 fn hyper_gets_a_request_whose_body_is_late() {
     let server = start(Special::default());
     let (mut late, mut foreign) = (server.connect(), server.connect());
