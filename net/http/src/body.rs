@@ -188,11 +188,6 @@ impl Share<'_> {
         Ok(())
     }
 
-    /// The same for a request that stays small.
-    pub(crate) fn grow_small(&mut self, bytes: usize) {
-        self.grow(bytes).expect("a small body always gets memory");
-    }
-
     /// Its bytes.
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -9,6 +9,8 @@
 //! # Invariants
 //! - `whole-body`: an upload is lent only if hyper has read no byte of it.
 //! - `between-requests`: the direct path reads only while hyper is idle and has no [`backlog`].
+//! - `body-first`: a handler reads or drops a body before it responds. hyper then has all of it, or
+//!   closes the connection, so the direct path never takes a body for a request.
 //! - `in-order`: hyper is passed over only while it has no bytes to write.
 //! - `closed-after-error`: after a framing error, hyper reads nothing more.
 

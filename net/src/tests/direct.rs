@@ -259,7 +259,7 @@ fn hyper_gets_a_request_whose_body_is_late() {
 
 #[test]
 fn an_idle_connection_ends_after_a_direct_request() {
-    let server = start(Special { idle: Duration::from_millis(100), ..Special::default() });
+    let server = start(Special { idle: Duration::from_secs(3), ..Special::default() });
     let mut client = server.connect();
     assert_eq!(client.ask("POST", "/v1/sessions/s/append", EVENT).status, 201);
     assert_eq!((client.response(), server.paths.direct()), (None, 1));

@@ -16,7 +16,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::CONNECTION;
 
-use crate::body::Share;
 use crate::connection::direct::{DirectReply, DirectRequest};
 use crate::connection::{Connection, Handler};
 use crate::lending::Lender;
@@ -36,17 +35,18 @@ pub(super) struct Direct<'a, H: Handler, R, F> {
     connection: &'a Connection,
     socket: &'a Socket,
     lender: &'a Lender,
-    state: State<'a, H::DirectRoute>,
+    state: State<H::DirectRoute>,
     /// Consecutive direct requests reuse this allocation.
     response: Option<Pin<Box<F>>>,
     /// In this turn.
     reads: u8,
 }
 
-enum State<'a, Route> {
+enum State<Route> {
     Idle,
-    /// The head is here, and some of the body is not.
-    Receiving(Route, DirectRequest, Share<'a>),
+    /// The head is here, and some of the body is not. Like hyper's buffer, it takes nothing from
+    /// the budget for bodies, which a client without a token could otherwise use up.
+    Receiving(Route, DirectRequest),
     Responding,
 }
 
@@ -118,11 +118,9 @@ where
         if request.missing() == 0 {
             self.begin(route, request);
         } else {
-            let Connection { server, link, .. } = self.connection;
-            let mut share = server.bodies.share(link.client());
-            share.grow_small(request.received());
+            let Connection { link, .. } = self.connection;
             link.look_at(Some(link.now() + BODY_WAIT));
-            self.state = State::Receiving(route, request, share);
+            self.state = State::Receiving(route, request);
         }
         Poll::Ready(None)
     }
@@ -135,11 +133,10 @@ where
     }
 
     fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Option<Exit>> {
-        let State::Receiving(_, request, share) = &mut self.state else { unreachable!() };
+        let State::Receiving(_, request) = &mut self.state else { unreachable!() };
         let before = request.missing();
         let read = self.lender.poll_take(cx, before, |bytes| {
             request.extend(bytes);
-            share.grow_small(bytes.len());
             bytes.len()
         });
         let Connection { link, .. } = self.connection;
@@ -154,7 +151,7 @@ where
         self.reads += 1;
 
         if request.missing() == 0
-            && let State::Receiving(route, request, _) =
+            && let State::Receiving(route, request) =
                 std::mem::replace(&mut self.state, State::Idle)
         {
             self.begin(route, request);
@@ -216,7 +213,7 @@ where
     fn return_socket(&mut self) {
         // What hyper serves may be a tail, which lasts for hours.
         self.response = None;
-        if let State::Receiving(_, request, _) = std::mem::replace(&mut self.state, State::Idle) {
+        if let State::Receiving(_, request) = std::mem::replace(&mut self.state, State::Idle) {
             self.lender.put_back(request.into_received());
             self.connection.link.head_begins();
         }
