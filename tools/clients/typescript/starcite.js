@@ -268,6 +268,9 @@ class Closing {
 const DISPATCHER = Symbol.for("undici.globalDispatcher.2")
 /** @type {Record<string, string | undefined>} */
 const DECOMPRESSIONS = { gzip: "gzip", deflate: "deflate", br: "brotli" }
+const MISDIRECTED = 421
+/** Servers that have sent a request elsewhere. They would otherwise get each one twice. @type {Set<string>} */
+const redirecting = new Set()
 
 /**
  * Like the global `fetch`, for a whole body and a response that is read at once. It calls `fetch` in other runtimes, and
@@ -283,9 +286,10 @@ function fetchLean(url, init) {
   if (!target || !/^https?:$/.test(target.protocol) || target.username || target.password) {
     return fetch(url, init)
   }
+  if (redirecting.has(target.origin)) return fetch(url, init)
   const { method, body } = init
-  // Firewalls refuse requests without an agent.
-  const headers = { ...init.headers, "user-agent": "node" }
+  // Firewalls refuse requests without these.
+  const headers = { ...init.headers, accept: "*/*", "user-agent": "node" }
   const request = {
     origin: target.origin,
     path: target.pathname + target.search,
@@ -294,7 +298,7 @@ function fetchLean(url, init) {
     body,
   }
   return new Promise((resolve, reject) => {
-    const redirect = () => resolve(fetch(url, init))
+    const redirect = () => (redirecting.add(target.origin), resolve(fetch(url, init)))
     dispatcher.dispatch(request, new Dispatched(init.signal, resolve, reject, redirect))
   })
 }
@@ -342,15 +346,15 @@ class Dispatched {
   /** @param {unknown} _ @param {number} status @param {Record<string, string | string[] | undefined>} fields */
   onResponseStart(_, status, fields) {
     if (status < 200) return
-    if (300 <= status && status < 400 && fields.location) {
-      // Nothing was carried out, and `fetch` knows the rules for the next request.
+    if (status === MISDIRECTED || (300 <= status && status < 400 && fields.location)) {
+      // Only a proxy responds so, and `fetch` knows the rules for the next request.
       this.#redirect()
       return this.#abort(new Error("The request was redirected"))
     }
     const headers = { get: (/** @type {string} */ name) => fields[name]?.toString() ?? null }
     // A proxy may compress although the client has not asked for it.
-    const format = DECOMPRESSIONS[headers.get("content-encoding") ?? ""]
-    const body = format ? this.#decompressed(format) : this
+    const format = DECOMPRESSIONS[headers.get("content-encoding")?.toLowerCase() ?? ""]
+    const body = format && status !== 204 ? this.#decompressed(format) : this
     this.#resolve({ status, ok: status < 300, headers, body })
   }
 
@@ -365,8 +369,13 @@ class Dispatched {
     this.#wake?.()
   }
 
-  /** @param {unknown} _ @param {unknown} error */
-  onResponseError(_, error) {
+  /** @param {unknown} _ @param {unknown} cause */
+  onResponseError(_, cause) {
+    this.#fail(new TypeError("fetch failed", { cause }))
+  }
+
+  /** @param {unknown} error */
+  #fail(error) {
     this.#failure ??= { error }
     this.#reject(error)
     this.#wake?.()
@@ -375,7 +384,7 @@ class Dispatched {
   /** @param {unknown} reason */
   #abort(reason) {
     if (this.#isComplete || this.#failure) return
-    this.onResponseError(undefined, reason)
+    this.#fail(reason)
     this.#controller?.abort(reason)
   }
 

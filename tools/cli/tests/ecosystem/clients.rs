@@ -129,7 +129,7 @@ fn the_client_for_python_survives_cancellation_on_the_newest_python() {
     // The machine's packages are compiled for its own Python. Pip skips those that this one has.
     let pip = [python, "-m", "pip", "install", "--quiet", "--constraint=requirements-dev.txt"];
     let packages = ["cryptography", "fastapi", "httptools", "httpx", "PyJWT", "pytest", "uvicorn"];
-    check(&folder, &[pip, packages].concat(), None);
+    check(&folder, &[pip.as_slice(), packages.as_slice()].concat(), None);
 
     let pytest = [python, "-m", "pytest", "-q"];
     check(&folder, &[pytest.as_slice(), CANCELLATION_TESTS.as_slice()].concat(), None);

@@ -112,6 +112,10 @@ async def _connect_to_any(loop: asyncio.AbstractEventLoop, host: str, port: int)
         addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     except socket.gaierror:
         addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    # If one family is unreachable, all its addresses are.
+    if other := next((address for address in addresses if address[0] != addresses[0][0]), None):
+        addresses.remove(other)
+        addresses.insert(1, other)
     attempts: dict[asyncio.Task[None], socket.socket] = {}
     error: BaseException = OSError(f"{host} has no address")
     try:
@@ -124,6 +128,7 @@ async def _connect_to_any(loop: asyncio.AbstractEventLoop, host: str, port: int)
                     error = unavailable
                     continue
                 raw.setblocking(False)
+                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 attempts[loop.create_task(loop.sock_connect(raw, address))] = raw
             seconds = NEXT_ADDRESS_SECONDS if addresses else None
             done, _ = await asyncio.wait(attempts, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)

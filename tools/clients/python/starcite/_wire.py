@@ -8,10 +8,17 @@ from collections.abc import Mapping
 from urllib.parse import urlencode
 from urllib.request import getproxies
 
-import httptools
 import httpx
 
 from ._core import Response
+
+try:
+    import httptools
+except ImportError:
+    # It is compiled, so it fails in a bundle that was built on another platform, as for a serverless function.
+    _HAS_PARSER = False
+else:
+    _HAS_PARSER = True
 
 #: The limit for what precedes a response's body, as in httpx.
 HEAD_BYTES_MAX = 100 * 1024
@@ -28,7 +35,7 @@ class Origin:
         self._authority, self._prefix = parsed.netloc.decode(), parsed.raw_path.decode().rstrip("/")
         is_plain = parsed.scheme in ("http", "https") and self.host and not parsed.userinfo
         #: Whether the client connects by itself. httpx handles proxies, passwords and invalid URLs.
-        self.is_direct = bool(is_plain) and not _may_have_proxy(parsed)
+        self.is_direct = _HAS_PARSER and bool(is_plain) and not _may_have_proxy(parsed)
 
     def head(self, method: str, path: str, query: Mapping[str, str] | None, headers: Mapping[str, str]) -> bytes:
         """The caller has quoted the path, and has checked that the headers are printable."""

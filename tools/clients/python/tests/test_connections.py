@@ -6,6 +6,8 @@ import asyncio
 import gzip
 import socket
 import ssl
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -243,3 +245,14 @@ def test_an_append_is_one_write_and_reuses_a_thread(shared_server: Server, monke
     assert [data[:4] + data[-2:] for data in writes] == [b"POST]}"] * 3
     (thread,) = threads
     wait_for(lambda: not thread.is_alive())
+
+
+def test_httpx_serves_if_the_parser_does_not_load(server: Server) -> None:
+    program = f"""
+import sys
+sys.modules["httptools"] = None
+from starcite import Starcite
+with Starcite({server.url!r}) as client:
+    assert client.create().append("message", {{}})["seq"] == 1
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, cwd=Path(__file__).parent.parent)

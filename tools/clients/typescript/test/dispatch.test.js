@@ -35,13 +35,18 @@ test("an append reaches undici with its whole body, unless `fetch` was replaced"
   assert.deepEqual([areWhole, replaced.mock.callCount()], [[true, false], 1])
 })
 
-test("an append follows a redirect", async context => {
+test("appends follow a redirect, and only the first reaches it twice", async context => {
   const { id } = await new Starcite(server.url).create()
+  let requests = 0
   const { url } = await listen(context, (request, response) => {
+    requests += 1
     response.writeHead(307, { location: server.url + request.url }).end("Moved")
   })
-  const { seq, deduped } = await new Starcite(url).session(id).append("message")
-  assert.deepEqual([seq, deduped], [1, false])
+  const chat = new Starcite(url).session(id)
+  for (const expected of [1, 2]) {
+    const { seq, deduped } = await chat.append("message")
+    assert.deepEqual([seq, deduped, requests], [expected, false, expected + 1])
+  }
 })
 
 test("a response can follow a hint, be compressed, and cut a character", async context => {
