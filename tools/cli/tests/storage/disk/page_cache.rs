@@ -56,8 +56,11 @@ fn no_descriptor_names_an_unlinked_file_after_an_erasure() {
     let api = server.api();
     let name = chunk.display().to_string();
     let erase = |chat: &str| {
-        assert_eq!(api.events(chat).len(), 20);
-        assert!(open_files(&server).contains(&name), "the read has left the chunk open");
+        // A file that is opened while another one is replaced does not stay open.
+        until("a read leaves the chunk open", || {
+            assert_eq!(api.events(chat).len(), 20);
+            open_files(&server).contains(&name)
+        });
         api.delete(chat);
         api.await_erased(chat);
         let open = open_files(&server);
