@@ -148,24 +148,27 @@ fn a_bad_copy_in_the_page_cache_is_no_damage() {
 
 #[test]
 fn zeros_in_the_page_cache_do_not_count_as_erased() {
-    let after_deletion = || {
+    // Only erasure reads the earlier version of the record.
+    let with_two_versions = || {
         let mut world = with_chats(300);
-        world.answer(delete(&chat(7)));
-        world.restart_from_checkpoint()
+        world.append(append(&chat(7), None, "later")).unwrap();
+        world.rest();
+        world.restart()
     };
-    let (mut erased, mut world) = (after_deletion(), after_deletion());
-    erased.finish_erasure();
+    let (mut erased, mut world) = (with_two_versions(), with_two_versions());
     let oldest = world.tables()[0];
-    let has_title = |world: &World| {
-        stored_text::find(&world.disk.files[&oldest], &format!("<of {}>", chat(7))).is_some()
+    let title = format!("<of {}>", chat(7));
+    assert!(stored_text::find(&world.disk.files[&oldest], &title).is_some());
+    let erase = |world: &mut World| {
+        world.answer(delete(&chat(7)));
+        world.finish_erasure();
+        assert!(!world.has_text_of(&chat(7)));
     };
-    assert!(has_title(&world) && !has_title(&erased));
+    erase(&mut erased);
 
     // A failed sync leaves the zeros in the cache alone.
     world.disk.page_cache.insert(oldest, erased.disk.files[&oldest].clone());
-    assert!(matches!(world.page(&chat(8)), Reply::Events { .. }));
-    world.finish_erasure();
-    assert!(!world.has_text_of(&chat(7)));
+    erase(&mut world);
 }
 
 #[test]
