@@ -242,7 +242,7 @@ impl Router {
         Box::pin(Traced::new(Rc::new(trace), self.respond_directly(connection, route, request)))
     }
 
-    /// Refuses a request that no route may serve, whoever its caller is.
+    /// Refuses a request that no route may serve, regardless of its credentials.
     #[inline(always)]
     fn screen(
         &self,

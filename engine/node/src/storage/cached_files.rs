@@ -2,8 +2,8 @@
 //! what is cached, which saves it two wake-ups. Its file threads read the rest, and open and close
 //! all files: both can block, and the last close of a removed file frees its space.
 //!
-//! An open file keeps the text that an erasure has replaced or removed. So whoever changes what a
-//! name refers to calls `CachedFiles::close` after the change, and before its completion.
+//! An open file keeps the text that an erasure has replaced or removed. So a file thread that
+//! replaces or removes a file calls `CachedFiles::close` before it reports the job as complete.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -331,7 +331,7 @@ impl FileWorker {
             }
             Work::Read { read, file, offset, bytes, source } => {
                 let from_disk = || read_disk(&path, offset, bytes);
-                // The open file may be one that somebody else has removed or replaced.
+                // The open file may be one that another process has removed or replaced.
                 let close = |_: &io::Error| cached.close(file);
                 let result = match source {
                     // The shard takes an error for damage, so only the disk may report one.

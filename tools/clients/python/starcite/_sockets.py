@@ -12,7 +12,7 @@ from ssl import SSLContext
 from typing import cast
 
 RECEIVE_BYTES_MAX = 64 * 1024
-#: The loop stops reading after so many bytes that nobody waits for.
+#: The loop stops reading at so many buffered bytes, unless `receive` is waiting.
 UNREAD_BYTES_MAX = 1024 * 1024
 #: How long the first address of a name has before the next is tried too, as in RFC 8305.
 NEXT_ADDRESS_SECONDS = 0.25
@@ -148,7 +148,7 @@ def _discard(raw: socket.socket, attempt: asyncio.Task[None]) -> None:
     """Closes a socket once the loop no longer watches it."""
     raw.close()
     if not attempt.cancelled():
-        # The loop would log an error that nobody has retrieved.
+        # The loop would log "Task exception was never retrieved".
         attempt.exception()
 
 
