@@ -96,6 +96,7 @@ fn one(scenario: &Scenario, common: &Common) -> Result<bool, String> {
         Scenario::Append(options) => append::run(options, common),
         Scenario::Bulk(options) => append::bulk::run(options, common),
         Scenario::ClusterAppends(options) => append::cluster::run(options, common),
+        Scenario::Libraries(options) => scenario::libraries::run(options, common),
         Scenario::ChatReads(options) => chats::reads::run(options, common, &path),
         Scenario::Tail(options) => tail::run(options, common),
         Scenario::Topics(options) => topics::run(options, common),

@@ -91,6 +91,8 @@ pub(crate) enum Scenario {
     Bulk(Bulk),
     /// Measure appends on three nodes in a closed loop, also beside NATS JetStream.
     ClusterAppends(ClusterAppends),
+    /// Measure the CPU time that an append costs each client library.
+    Libraries(Libraries),
     /// Measure the CPU time of warm pages and sidebars, beside the installed PostgreSQL.
     ChatReads(ChatReads),
     /// Measure the latency from an append to its delivery on a tail, and the speed of a replay.
@@ -278,8 +280,8 @@ pub(crate) enum Way {
     DurableStreams,
     /// `run.pipe` of the TypeScript client in one `node` process, and the run's stream.
     Typescript,
-    /// `run.pipe` of the asynchronous Python client in one `python3` process, which needs httpx,
-    /// and the run's stream.
+    /// `run.pipe` of the asynchronous Python client in one `python3` process, and the run's
+    /// stream.
     Python,
 }
 
@@ -540,6 +542,16 @@ pub(crate) enum Careless {
     Feeds,
     /// Reads a chat in a loop.
     Rate,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Libraries {
+    /// The appends of a round. As many precede them, to warm up.
+    #[arg(long, default_value = "2000")]
+    pub(crate) appends: NonZeroU32,
+    /// Starcite's repository, which has the libraries.
+    #[arg(long, default_value = ".")]
+    pub(crate) sources: PathBuf,
 }
 
 #[derive(Debug, Clone, Args)]

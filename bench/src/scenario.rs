@@ -11,6 +11,7 @@ pub(crate) mod costs;
 pub(crate) mod disk;
 pub(crate) mod footprint;
 pub(crate) mod idle_chats;
+pub(crate) mod libraries;
 pub(crate) mod log;
 pub(crate) mod model_output;
 pub(crate) mod product;

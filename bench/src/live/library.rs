@@ -11,7 +11,7 @@
 use std::fs;
 use std::io::{self, PipeWriter, Write as _};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -41,10 +41,10 @@ impl Library {
     /// # Errors
     /// If the sources, the interpreter or a package is missing.
     pub(crate) fn check(self, sources: &Path) -> Result<(), String> {
-        let program = sources.join(self.program());
-        let (way, needs, probe) = match self {
-            Library::Typescript => ("typescript", "`node`", ["-e", "fetch"]),
-            Library::Python => ("python", "`python3` with httpx", ["-c", "import starcite"]),
+        let program = self.program(sources, "pipe");
+        let (needs, probe) = match self {
+            Library::Typescript => ("`node`", ["-e", "fetch"]),
+            Library::Python => ("`python3` with httpx and httptools", ["-c", "import starcite"]),
         };
         fs::metadata(&program).map_err(|error| {
             format!("{}: {error}; name Starcite's repository with --sources", program.display())
@@ -54,7 +54,7 @@ impl Library {
             Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
             Err(error) => error.to_string(),
         };
-        Err(format!("--way {way} needs {needs} on the PATH: {cause}"))
+        Err(format!("the {self:?} client needs {needs} on the PATH: {cause}"))
     }
 
     /// Starts the program with its output in `dir`, and waits until each session has a run.
@@ -70,8 +70,7 @@ impl Library {
         timetable: Timetable,
     ) -> Result<LibraryWriter, String> {
         let (stdin, input) = io::pipe().map_err(|error| format!("no pipe: {error}"))?;
-        let mut command = self.interpreter(sources);
-        command.arg(sources.join(self.program()));
+        let mut command = self.command(sources, "pipe");
         let process = Process::start_with_input(&mut command, dir, stdin.into())?;
         // The command holds the reading end, with which a write to a dead program would block.
         drop(command);
@@ -90,11 +89,19 @@ impl Library {
         Ok(writer)
     }
 
-    fn program(self) -> &'static str {
-        match self {
-            Library::Typescript => "bench/writers/pipe.mjs",
-            Library::Python => "bench/writers/pipe.py",
-        }
+    /// The command that runs a program of `bench/writers`.
+    pub(crate) fn command(self, sources: &Path, name: &str) -> Command {
+        let mut command = self.interpreter(sources);
+        command.arg(self.program(sources, name));
+        command
+    }
+
+    fn program(self, sources: &Path, name: &str) -> PathBuf {
+        let extension = match self {
+            Library::Typescript => "mjs",
+            Library::Python => "py",
+        };
+        sources.join("bench/writers").join(name).with_extension(extension)
     }
 
     fn interpreter(self, sources: &Path) -> Command {

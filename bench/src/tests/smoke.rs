@@ -1,13 +1,14 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::{Path, PathBuf};
 
+use crate::live::library::Library;
 use crate::options::{
     Answers, Append, ArchiveCost, Callers, Careless, ChatReads, ClusterAppends, Common, Footprint,
-    IdleChats, Layout, ObjectStore, Operation, Producer, Store, Way, Writes,
+    IdleChats, Layout, Libraries, ObjectStore, Operation, Producer, Store, Way, Where, Writes,
 };
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive_cost, callers, chats, footprint, idle_chats, smoke,
+    Under, answers, append, archive_cost, callers, chats, footprint, idle_chats, libraries, smoke,
 };
 use crate::tests::fake_server::{FakeServer, Fault};
 
@@ -194,6 +195,20 @@ fn every_token_of_the_typescript_client_arrives_once_and_in_order() {
     let case = "quiet, 6 answers, Starcite, TypeScript";
     has(&report, case, &["p99", "server cpu/token", "client cpu/token", "client lag p99"]);
     assert_eq!(report.median(case, "tokens"), Some(120.0));
+}
+
+#[test]
+#[ignore = "needs Node.js"]
+fn a_library_reports_the_cost_of_its_appends() {
+    let under = Under::new(&Where { url: None, token: None }, &common(Some(server()))).unwrap();
+    let measure = |sources| {
+        let options = Libraries { appends: NonZeroU32::new(20).unwrap(), sources };
+        libraries::measure(&options, Library::Typescript, &[], &under.servers[0])
+    };
+    let figures = measure(super::library::sources()).unwrap();
+    assert!(figures.iter().any(|it| it.name == "client cpu/append" && 0.0 < it.value));
+    let error = measure(folder()).unwrap_err();
+    assert!(error.contains("append.mjs"), "{error}");
 }
 
 #[test]

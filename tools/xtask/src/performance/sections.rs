@@ -5,8 +5,10 @@ use crate::performance::plot::grouped;
 /// Stands for each of a load's values, in its command, its labels and its cases.
 pub(crate) const VALUE: &str = "$n";
 
-pub(crate) const SECTIONS: [Section; 10] =
-    [LATENCY, APPENDS, ANSWERS, BATCHES, READS, CLUSTER, PRODUCT, JOBS, ARCHIVES, FOOTPRINT];
+pub(crate) const SECTIONS: [Section; 12] = [
+    LATENCY, OPEN_LOOP, APPENDS, LIBRARIES, ANSWERS, BATCHES, READS, CLUSTER, PRODUCT, JOBS,
+    ARCHIVES, FOOTPRINT,
+];
 
 #[derive(Debug)]
 pub(crate) struct Section {
@@ -88,6 +90,23 @@ pub(crate) const LATENCY: Section = Section {
     ],
 };
 
+const OPEN_LOOP: Section = Section {
+    name: "open-loop",
+    corner: "appends a second",
+    columns: &[
+        P50,
+        Column("ratio", &["p50 / valkey p50"]),
+        P99,
+        Column("ratio", &["p99 / valkey p99"]),
+        Column("CPU per append, \u{b5}s", &["server cpu/append"]),
+    ],
+    loads: &[Load {
+        command: "append --rate $n --beside valkey --producer with --seconds 4 --warmup 1",
+        values: &[1_000, 20_000],
+        rows: &[("$n", &["", "valkey"])],
+    }],
+};
+
 const APPENDS: Section = Section {
     name: "appends",
     corner: "clients",
@@ -105,6 +124,25 @@ const APPENDS: Section = Section {
         rows: &[
             ("$n, with a producer", &["with a producer", "redis", "valkey"]),
             ("without", &[""]),
+        ],
+    }],
+};
+
+const LIBRARIES: Section = Section {
+    name: "libraries",
+    corner: "library",
+    columns: &[
+        Column("its CPU per append, \u{b5}s", &["client cpu/append"]),
+        Column("the server's, \u{b5}s", &["server cpu/append"]),
+        Column("time per append, ms", &["time/append"]),
+    ],
+    loads: &[Load {
+        command: "libraries",
+        values: &[],
+        rows: &[
+            ("Python", &["Python"]),
+            ("Python, async", &["Python, async"]),
+            ("TypeScript on Node", &["TypeScript"]),
         ],
     }],
 };
