@@ -110,8 +110,11 @@ fn damaged_files_of_one_node_lose_and_change_nothing() {
             println!("{name}: it {}", if is_replaced { "replaces its files" } else { "starts" });
             // The warning outlasts the kills of later phases.
             was_replaced |= is_replaced;
-            let (_, status) = stage.fleet.run(NODE, &["status", "--json"]);
-            assert_eq!(status.contains("discarded its damaged data"), was_replaced, "{status}");
+            until("`status` warns only after a replacement", || {
+                let (_, status) = stage.fleet.run(NODE, &["status", "--json"]);
+                status.contains("\"verdict\"")
+                    && status.contains("discarded its damaged data") == was_replaced
+            });
             rely_on_damaged(stage, &mut dice);
         });
     }

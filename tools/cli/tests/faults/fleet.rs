@@ -6,16 +6,17 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use model::cluster::{NameTag, name_tag, replicas};
-use model::ids::GroupId;
+use model::ids::{GroupId, Placement};
+use serde_json::Value;
 
 use crate::client::{CallResult, Client};
 use crate::ground::size;
-use crate::harness::cluster::{Cluster, GROUPS};
+use crate::harness::TIMEOUT;
+use crate::harness::cluster::{Cluster, GROUPS, default_leader};
 use crate::harness::confined::BINARY;
 use crate::harness::directory::Directory;
 use crate::harness::server::Server;
-use crate::harness::wait::until;
+use crate::harness::wait::{holds_within, until};
 use crate::switch::{NODES, Switch, address};
 
 /// The nodes' port for clients.
@@ -151,12 +152,34 @@ impl Fleet {
         self.sum(node, "starcite_groups_led")
     }
 
-    /// Waits until every group is led by its default leader.
-    pub(crate) fn await_order(&self) {
-        let count =
-            |node: usize| (0..GROUPS).filter(|group| leader(GroupId(*group)) == node).count();
-        let is_orderly = |node: usize| self.led(node) == count(node) as u64;
-        until("each leads what it should", || (0..NODES).all(is_orderly));
+    /// Whether each node leads as many groups as it does by default.
+    pub(crate) fn is_balanced(&self) -> bool {
+        let count = |node: usize| {
+            (0..GROUPS).filter(|group| default_leader(GroupId(*group)) == node).count()
+        };
+        (0..NODES).all(|node| self.led(node) == count(node) as u64)
+    }
+
+    /// Gives a group to its default leader. Unlike the balance, an operator's order holds even if a
+    /// node is short of CPU.
+    pub(crate) fn pin_leader(&self, group: GroupId) {
+        let (node, number) = (default_leader(group), group.0.to_string());
+        let mut said = (false, String::new());
+        holds_within(TIMEOUT, || {
+            said = self.run(node, &["ops", "transfer", &number, NAMES[node]]);
+            said.0
+        });
+        assert!(said.0, "{}\n{}", said.1, self.describe_leaders());
+    }
+
+    /// The leader of each group, its default leader, and the first node's `status`.
+    pub(crate) fn describe_leaders(&self) -> String {
+        let (_, overview) = self.run(0, &["status", "--json"]);
+        let overview: Value = serde_json::from_str(&overview).unwrap_or_default();
+        let defaults: Value =
+            (0..GROUPS).map(|group| NAMES[default_leader(GroupId(group))]).collect();
+        let (_, status) = self.run(0, &["status"]);
+        format!("leaders:  {}\ndefaults: {defaults}\n{status}", overview["leaders"])
     }
 
     /// Runs a command on a node's host and data directory; returns whether it succeeded, and its
@@ -172,10 +195,16 @@ impl Fleet {
     /// Drains a node, as the runbook does.
     pub(crate) fn drain(&self, node: usize) {
         until("it takes the order to drain", || self.run(node, &["ops", "drain"]).0);
-        self.says(node, &["ops", "wait-drained", "60000"]);
+        self.says(node, &["ops", "wait-drained", &TIMEOUT.as_millis().to_string()]);
     }
 
-    /// Returns a node to service that has just been started.
+    /// Returns a node to service that has just been started, and waits until it is ready.
+    pub(crate) fn return_to_service(&self, node: usize) {
+        self.undrain(node);
+        self.says(node, &["ops", "wait-ready", &TIMEOUT.as_millis().to_string()]);
+    }
+
+    /// Ends the drain of a node, which may still be starting.
     pub(crate) fn undrain(&self, node: usize) {
         until("it takes the order to serve", || self.run(node, &["ops", "undrain"]).0);
     }
@@ -193,11 +222,9 @@ pub(crate) fn client_address(node: usize) -> SocketAddr {
     listener(node, PORT)
 }
 
-/// The default leader of a group.
-pub(crate) fn leader(group: GroupId) -> usize {
-    let names: Vec<NameTag> = NAMES.iter().map(|name| name_tag(name)).collect();
-    let first = replicas(group, &names, 1);
-    names.iter().position(|name| first == [*name]).expect("it is one of them")
+/// The group of a session before any doubling.
+pub(crate) fn group_of(session: &str) -> GroupId {
+    Placement::new(GROUPS, SHARDS).founding_group(session)
 }
 
 /// The body of a successful GET request.

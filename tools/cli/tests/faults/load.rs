@@ -32,7 +32,7 @@ const STEADY_PAUSE_MS: u64 = 4;
 const PADDING_MAX: u64 = 800;
 /// Events of a page.
 const PAGE: u64 = 64;
-/// How often a tail checks whether it is complete.
+/// How often a tail checks whether it is complete, and a paused client whether it may continue.
 const POLL: Duration = Duration::from_millis(200);
 
 /// Creates the sessions before the first fault.
@@ -153,6 +153,9 @@ impl ClientLoop {
 
     fn rest(&mut self) {
         rest(self.dice.between(self.rest_ms / 8, self.rest_ms));
+        while self.record.is_paused() {
+            thread::sleep(POLL);
+        }
     }
 
     /// Switches to another node.

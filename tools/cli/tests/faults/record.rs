@@ -32,6 +32,7 @@ pub(crate) struct Record {
     worked: Vec<AtomicU64>,
     /// For each session: the seq where its tails end.
     heads: Vec<AtomicU64>,
+    paused: AtomicBool,
     stop: AtomicBool,
     failed: AtomicBool,
 }
@@ -46,6 +47,7 @@ impl Record {
             ops: AtomicU32::new(1),
             worked: each().map(|_| AtomicU64::new(0)).collect(),
             heads: each().map(|_| AtomicU64::new(GROWING)).collect(),
+            paused: AtomicBool::new(false),
             stop: AtomicBool::new(false),
             failed: AtomicBool::new(false),
         }
@@ -84,6 +86,15 @@ impl Record {
             assert!(!self.has_failed(), "a client has failed");
             self.worked.iter().all(|worked| since.0 <= worked.load(Ordering::Relaxed))
         });
+    }
+
+    /// Tells the clients whether to wait before their next operations.
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.paused.store(is_paused, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused.load(Ordering::Relaxed) && !self.is_stopped()
     }
 
     /// Tells the clients to begin no new operation.

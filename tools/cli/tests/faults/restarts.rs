@@ -35,9 +35,8 @@ fn restart(stage: &mut Stage, node: usize) {
         until("it answers", || get(node, "/metrics").is_some());
     });
     part(stage, "handed back", |stage| {
-        stage.fleet.undrain(node);
-        stage.fleet.says(node, &["ops", "wait-ready", "60000"]);
-        stage.fleet.await_order();
+        stage.fleet.return_to_service(node);
+        stage.await_balance();
     });
 }
 
@@ -46,7 +45,7 @@ fn restart(stage: &mut Stage, node: usize) {
 fn planned_restarts_lose_and_repeat_nothing() {
     let cycles = size("DRILL_CYCLES", 1);
     let mut stage = Stage::steady("planned restarts", None);
-    stage.fleet.await_order();
+    stage.await_balance();
     for node in (0..NODES).cycle().take(usize::try_from(cycles).expect("small")) {
         restart(&mut stage, node);
         stage.fleet.await_ready();

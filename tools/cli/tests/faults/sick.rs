@@ -4,13 +4,12 @@
 use std::thread;
 use std::time::Duration;
 
-use model::ids::Placement;
 use serde_json::json;
 
 use crate::figures::{Phase, print_ratio};
-use crate::fleet::{SHARDS, leader};
+use crate::fleet::group_of;
 use crate::ground::size;
-use crate::harness::cluster::GROUPS;
+use crate::harness::cluster::{GROUPS, default_leader};
 use crate::harness::session::loose;
 use crate::harness::wait::{throughout, until};
 use crate::record::SESSIONS;
@@ -62,9 +61,7 @@ impl Sickness {
 
 /// The sessions that the degraded node leads by default, and all others.
 fn sessions(stage: &Stage) -> (Vec<usize>, Vec<usize>) {
-    let placement = Placement::new(GROUPS, SHARDS);
-    let group = |session: usize| placement.founding_group(&stage.record.ids[session]);
-    (0..SESSIONS).partition(|session| leader(group(*session)) == NODE)
+    (0..SESSIONS).partition(|session| default_leader(group_of(&stage.record.ids[*session])) == NODE)
 }
 
 /// Sends requests without retries to the healthy nodes for some time. Each must succeed.
@@ -143,7 +140,7 @@ fn fall_ill(stage: &Stage, sickness: Sickness, leads: bool) {
 #[ignore = "needs root and cgroups v1"]
 fn a_sick_node_loses_and_repeats_nothing() {
     let mut stage = Stage::steady("a sick node", Some(NODE));
-    stage.fleet.await_order();
+    stage.await_balance();
     for sickness in [Sickness::Disk, Sickness::Cpu, Sickness::Network] {
         stage.fleet.drain(NODE);
         until("it leads nothing", || stage.fleet.led(NODE) == 0);
@@ -151,10 +148,10 @@ fn a_sick_node_loses_and_repeats_nothing() {
         let name = format!("{}, follows", sickness.name());
         stage.phase(name, |stage| fall_ill(stage, sickness, false));
         stage.fleet.undrain(NODE);
-        stage.fleet.await_order();
+        stage.await_balance();
         let name = format!("{}, leads", sickness.name());
         stage.phase_and_ready(name, |stage| fall_ill(stage, sickness, true));
-        stage.fleet.await_order();
+        stage.await_balance();
     }
     stage.finish();
 }
@@ -163,7 +160,7 @@ fn a_sick_node_loses_and_repeats_nothing() {
 #[ignore = "needs root"]
 fn a_slow_link_fails_no_request_at_the_other_nodes() {
     let mut stage = Stage::steady("a slow link", Some(NODE));
-    until("it leads a group", || 0 < stage.fleet.led(NODE));
+    stage.await_leaders("it leads a group", |fleet| fleet.led(NODE) > 0);
     stage.phase("a round trip of 0.4 s", |stage| {
         set_links(stage, Link { delay: Duration::from_millis(200), ..Link::default() });
         until("it leads nothing", || {

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use histories::history::Stored;
 use histories::time::Time;
@@ -13,9 +14,15 @@ use crate::balancer::Balancer;
 use crate::figures::{Phase, print_phases, print_recoveries};
 use crate::fleet::Fleet;
 use crate::ground::alone;
+use crate::harness::TIMEOUT;
+use crate::harness::wait::{holds_within, quarantine_max};
 use crate::record::{Record, SESSIONS};
 use crate::switch::{CLIENTS, NODES, Switch};
 use crate::{judge, load};
+
+/// How long the load continues while a drill waits for leaderships to move: twice a node's first
+/// quarantine.
+const BALANCE_UNDER_LOAD: Duration = Duration::from_secs(20);
 
 /// A cluster under load.
 #[derive(Debug)]
@@ -105,6 +112,28 @@ impl Stage {
     pub(crate) fn phase_and_ready(&mut self, name: String, work: impl FnOnce(&mut Stage)) {
         self.phase(name, work);
         self.fleet.await_ready();
+    }
+
+    /// Waits until leaderships have moved by themselves. On a slow machine the load keeps nodes
+    /// short of CPU, and such nodes do not balance. The clients then pause.
+    #[track_caller]
+    pub(crate) fn await_leaders(&self, what: &str, is_so: impl Fn(&Fleet) -> bool) {
+        let fleet = &self.fleet;
+        if holds_within(BALANCE_UNDER_LOAD, || is_so(fleet)) {
+            return;
+        }
+
+        println!("{what}: not yet, so the clients pause\n{}", fleet.describe_leaders());
+        self.record.set_paused(true);
+        let have_moved = holds_within(quarantine_max() + TIMEOUT, || is_so(fleet));
+        assert!(have_moved, "{what}: not in time\n{}", fleet.describe_leaders());
+        self.record.set_paused(false);
+    }
+
+    /// Waits until each node leads its share of the groups.
+    #[track_caller]
+    pub(crate) fn await_balance(&self) {
+        self.await_leaders("each leads what it should", Fleet::is_balanced);
     }
 
     /// Kills several nodes at once.

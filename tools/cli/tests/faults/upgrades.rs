@@ -6,10 +6,10 @@ use serde_json::json;
 
 use crate::chats::{Caller, Chats};
 use crate::doubling::double;
-use crate::fleet::{Fleet, NAMES};
+use crate::fleet::{Fleet, NAMES, group_of};
 use crate::formats::{check_archive, check_readable, write_chunk};
 use crate::ground::rest;
-use crate::harness::cluster::GROUPS;
+use crate::harness::cluster::{GROUPS, default_leader};
 use crate::harness::http::Request;
 use crate::harness::wait::until;
 use crate::stage::Stage;
@@ -19,6 +19,8 @@ use crate::switch::NODES;
 const TOGETHER_MS: u64 = 2_000;
 /// The node with so little memory that it writes chunks.
 const CRAMPED: usize = 1;
+/// The session of [`check_redaction`].
+const REDACTED: &str = "redacted";
 
 /// The steps of `docs/operating/upgrades.md` for one node, which runs another binary afterwards.
 /// `inspect` sees the node while it is stopped.
@@ -34,8 +36,7 @@ fn replace(
     inspect(&stage.fleet, node);
     stage.fleet.install(node, binary);
     stage.fleet.spawn(node);
-    stage.fleet.undrain(node);
-    stage.fleet.says(node, &["ops", "wait-ready", "60000"]);
+    stage.fleet.return_to_service(node);
     rest(TOGETHER_MS);
 }
 
@@ -110,7 +111,7 @@ fn a_cluster_that_has_recorded_no_protocol_is_upgraded() {
     let chats = Chats::start();
 
     upgrade(&mut stage, 0, |_, _| {});
-    stage.fleet.await_order();
+    stage.fleet.pin_leader(group_of(REDACTED));
     check_redaction(&stage.fleet);
     check_lists(&stage.fleet);
     stage.phase_and_ready("b is upgraded".to_owned(), |stage| replace(stage, 1, None, |_, _| {}));
@@ -129,24 +130,28 @@ fn a_cluster_that_has_recorded_no_protocol_is_upgraded() {
 /// Each node lists the sessions of the groups that the others lead.
 fn check_lists(fleet: &Fleet) {
     let (mut caller, metadata) = (Caller::new(), json!({"drill": "listed"}));
-    for number in 0..2 * GROUPS {
-        let session = json!({"id": format!("listed-{number}"), "metadata": metadata});
-        caller.post("/v1/sessions", &session, &[201, 409]);
+    let ids = Vec::from_iter((0..2 * GROUPS).map(|number| format!("listed-{number}")));
+    for id in &ids {
+        caller.post("/v1/sessions", &json!({"id": id, "metadata": metadata}), &[201, 409]);
+    }
+    for node in 0..NODES {
+        let own = ids.iter().map(|id| group_of(id)).find(|group| default_leader(*group) == node);
+        fleet.pin_leader(own.expect("each node is the default leader of some"));
     }
 
     let list = Request::get("/v1/sessions?metadata.drill=listed");
     for node in &fleet.nodes {
         until("the node lists all sessions", || {
             let Ok(page) = node.api().try_call(&list) else { return false };
-            page.text().matches("\"listed-").count() == 2 * GROUPS as usize
+            page.text().matches("\"listed-").count() == ids.len()
         });
     }
 }
 
 /// A redaction reaches the nodes of both versions.
 fn check_redaction(fleet: &Fleet) {
-    let (mut caller, path) = (Caller::new(), "/v1/sessions/redacted");
-    caller.post("/v1/sessions", &json!({"id": "redacted"}), &[201, 409]);
+    let (mut caller, path) = (Caller::new(), format!("/v1/sessions/{REDACTED}"));
+    caller.post("/v1/sessions", &json!({"id": REDACTED}), &[201, 409]);
     let event = json!({"type": "t", "payload": {"text": "a secret"}, "idempotency_key": "a"});
     caller.post(&format!("{path}/append"), &event, &[201]);
     let read = Request::get(&format!("{path}/events?cursor=0"));

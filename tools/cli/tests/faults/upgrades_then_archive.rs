@@ -16,8 +16,7 @@ fn replace(stage: &mut Stage, node: usize, program: Option<&Path>) {
     stage.fleet.stop(node);
     stage.fleet.install(node, program);
     stage.fleet.spawn(node);
-    stage.fleet.undrain(node);
-    stage.fleet.says(node, &["ops", "wait-ready", "60000"]);
+    stage.fleet.return_to_service(node);
 }
 
 #[test]

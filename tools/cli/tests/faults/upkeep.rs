@@ -20,8 +20,7 @@ fn roll(stage: &mut Stage, node: usize) {
     until("it leads nothing", || stage.fleet.led(node) == 0);
     stage.fleet.stop(node);
     stage.fleet.spawn(node);
-    stage.fleet.undrain(node);
-    stage.fleet.says(node, &["ops", "wait-ready", "60000"]);
+    stage.fleet.return_to_service(node);
 }
 
 #[test]
@@ -86,5 +85,5 @@ fn replace(stage: &mut Stage, node: usize) {
     stage.record.await_progress(at);
     stage.fleet.spawn(node);
     stage.fleet.await_ready();
-    until("it leads what its predecessor led", || 0 < stage.fleet.led(node));
+    stage.await_leaders("it leads what its predecessor led", |fleet| fleet.led(node) > 0);
 }

@@ -36,7 +36,9 @@ fn the_loss_of_a_zone_loses_no_event() {
         });
         stage.phase_and_ready("it comes back".to_owned(), |stage| {
             nodes.iter().for_each(|node| stage.fleet.spawn(*node));
-            until("it leads again", || nodes.iter().any(|node| 0 < stage.fleet.led(*node)));
+            stage.await_leaders("the zone leads again", |fleet| {
+                nodes.iter().any(|node| fleet.led(*node) > 0)
+            });
         });
     }
     stage.finish();

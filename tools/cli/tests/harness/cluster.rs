@@ -4,10 +4,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use model::cluster::{name_tag, replicas};
+use model::ids::GroupId;
 use serde_json::{Value, json};
 
 use crate::harness::TIMEOUT;
-use crate::harness::http::Request;
+use crate::harness::http::{Request, Response};
 use crate::harness::server::{Server, free_port};
 use crate::harness::session::{Api, numbered, unique};
 use crate::harness::wait::until;
@@ -124,18 +126,16 @@ impl Cluster {
         self.await_ready();
     }
 
-    /// Sends a request to the running nodes in turn until one carries it out; returns which.
-    fn anywhere(&self, request: &Request) -> (usize, Value) {
-        let start = Instant::now();
+    /// Sends a request to the running nodes in turn until its outcome is known. Returns the node
+    /// that has responded, its response, and whether an earlier attempt may have taken effect.
+    fn anywhere(&self, request: &Request) -> (usize, Response, bool) {
+        let (start, mut is_retry) = (Instant::now(), false);
         loop {
             for (place, node) in self.nodes.iter().enumerate().filter(|(n, _)| self.up[*n]) {
                 match Api::new(node.address()).try_call(request) {
-                    Ok(answer) if answer.status < 400 => {
-                        return (place, answer.expect(answer.status));
-                    }
-                    // There is no leader, or the outcome is unknown: it is retried.
-                    Ok(answer) => assert_eq!(answer.status, 503, "{answer:?}"),
-                    Err(_) => {}
+                    Ok(response) if response.status != 503 => return (place, response, is_retry),
+                    // There is no leader, or the outcome is unknown.
+                    Ok(_) | Err(_) => is_retry = true,
                 }
             }
             assert!(start.elapsed() < TIMEOUT, "no node carries out {request:?}");
@@ -147,7 +147,13 @@ impl Cluster {
     pub(crate) fn sessions(&self, count: usize) -> Vec<String> {
         let make = |_| {
             let id = unique("cluster");
-            self.anywhere(&Request::post("/v1/sessions").json(&json!({"id": id})));
+            let request = Request::post("/v1/sessions").json(&json!({"id": id}));
+            let (_, response, is_retry) = self.anywhere(&request);
+            if is_retry && response.status == 409 {
+                response.refused(409, "session_exists");
+            } else {
+                response.expect(201);
+            }
             id
         };
         (0..count).map(make).collect()
@@ -158,7 +164,9 @@ impl Cluster {
         let mut last = 0;
         for session in sessions {
             let target = format!("/v1/sessions/{session}/append");
-            let (node, reply) = self.anywhere(&Request::post(&target).json(&numbered("writer", n)));
+            let request = Request::post(&target).json(&numbered("writer", n));
+            let (node, response, _) = self.anywhere(&request);
+            let reply = response.expect(201);
             assert_eq!(reply["seq"], n, "{reply}");
             last = node;
         }
@@ -178,6 +186,13 @@ impl Cluster {
             }
         }
     }
+}
+
+/// Which of the three data nodes leads a group by default.
+pub(crate) fn default_leader(group: GroupId) -> usize {
+    let names = Vec::from_iter(NAMES[..3].iter().map(|name| name_tag(name)));
+    let first = replicas(group, &names, 1);
+    names.iter().position(|name| first == [*name]).expect("it is one of them")
 }
 
 /// The seq and the number of each event of a session. A fast load fills more than one page.

@@ -25,7 +25,7 @@ fn under_a_lasting_cut_tails_deliver_or_end_and_nodes_serve_or_turn_unready() {
     let mut stage = Stage::steady("lasting cuts", None);
     stage.phase_and_ready("a and b are parted".to_owned(), |stage| {
         let sessions = check_cut(stage, &[(0, 1), (1, 0)]);
-        until("the node that all reach leads", || stage.fleet.led(BRIDGE) == u64::from(GROUPS));
+        stage.await_leaders("the bridge leads all", |fleet| fleet.led(BRIDGE) == u64::from(GROUPS));
         for node in 0..NODES {
             until("every node serves", || is_ready(node) && serves(node, &sessions));
             until("status names the link", || {
