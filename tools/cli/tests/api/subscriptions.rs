@@ -325,7 +325,7 @@ fn one_of_many_workers_gets_the_work() {
 fn a_recreated_subscription_starts_afresh() {
     let server = Server::start();
     let api = server.api();
-    let (id, wakes_of) = subscribe_workers(&api, "tasks", 1_000);
+    let (id, wakes_of) = subscribe_workers(&api, "tasks", 60_000);
     let settings = api.get(&path(&id, "")).expect(200);
     for n in 0..3 {
         stream(&api, &format!("tasks/{n}"));

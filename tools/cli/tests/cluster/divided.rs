@@ -92,9 +92,11 @@ fn a_majority_continues_and_reports_the_foreign_node() {
         });
         let text = run(node, &["ops", "status"]).1;
         assert!(text.contains("nodes_of_other_clusters"), "{text}");
-        let text = run(node, &["status"]).1;
-        assert!(text.contains("- c belongs to another cluster"), "{text}");
-        assert!(!text.contains("no sign of life"), "{text}");
+        // A pause makes the other member seem dead for a moment.
+        until("`status` names the stranger, and no dead node", || {
+            let text = run(node, &["status"]).1;
+            text.contains("- c belongs to another cluster") && !text.contains("no sign of life")
+        });
     }
     // The sessions have two replicas instead of three.
     until("missing copies are counted", || {

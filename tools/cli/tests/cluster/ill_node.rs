@@ -12,16 +12,18 @@ use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::directory::Directory;
 use crate::harness::disk::SmallDisk;
 use crate::harness::http::{Request, Response};
-use crate::harness::operator::{metric, ready, run};
+use crate::harness::operator::{give_leadership, metric, ready, run};
 use crate::harness::random::noise;
 use crate::harness::session::unique;
 use crate::harness::tokens::{backend_token, event, list_status, revoke, with};
-use crate::harness::wait::{throughout, until};
+use crate::harness::wait::{quarantine_max, throughout, until, until_after};
 
 const ILL: usize = 2;
 const HEALTHY: [usize; 2] = [0, 1];
 const FEED: &str = "/v1/stream/__ds/subscriptions/ledger";
 const HOUR_SECONDS: i64 = 3_600;
+/// The longest time before a node reports a problem: that of failed writes to its archive.
+const ARCHIVE_FAILURE: Duration = Duration::from_secs(30);
 
 /// A cluster with tokens and a feed.
 struct Drill {
@@ -45,7 +47,7 @@ impl Drill {
         let drill = Drill { token: backend_token(&cluster.nodes[0], "web"), cluster };
         let feed = json!({"type": "feed", "lease_ttl_ms": 2_000});
         drill.call(0, Request::new("PUT", FEED).json(&feed));
-        drill.await_leading(true);
+        give_leadership(&drill.cluster, ILL);
         drill
     }
 
@@ -85,7 +87,7 @@ impl Drill {
     }
 
     fn await_leading(&self, leads: bool) {
-        until("the leaders have moved", || {
+        until_after(quarantine_max(), "the leaders have moved", || {
             leads == (0 < self.cluster.sum(ILL, "starcite_groups_led"))
         });
     }
@@ -96,7 +98,7 @@ impl Drill {
     }
 
     fn await_problem(&self, problem: &str) {
-        until("the status names the node", || self.status_says(problem));
+        until_after(ARCHIVE_FAILURE, "the status names the node", || self.status_says(problem));
     }
 
     /// Returns the chats that it has deleted.

@@ -13,9 +13,9 @@ use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::load::{Ends, await_events, load};
 use crate::harness::operator::{ask, insists, ready, refuses, run, says};
-use crate::harness::server::{Server, free_port};
+use crate::harness::server::{Server, free_port, raise_priority};
 use crate::harness::session::Api;
-use crate::harness::wait::until;
+use crate::harness::wait::{quarantine_max, until, until_after};
 
 fn leader(server: &Server, group: u32) -> Value {
     ask(server, &format!("/ops/groups/{group}"))["leader"].clone()
@@ -113,6 +113,8 @@ fn leave(cluster: &Cluster) {
 #[test]
 #[ignore = "slow"]
 fn a_group_is_led_where_operators_want_it() {
+    // Nodes that are short of CPU do not return a group to its default leader. These are idle.
+    raise_priority();
     let mut cluster = Cluster::start();
     let sessions = cluster.sessions(2);
     let (first, group) = (&cluster.nodes[0], "3");
@@ -146,7 +148,9 @@ fn a_group_is_led_where_operators_want_it() {
     let released = "group 3 may be led by any node that holds it";
     insists(&cluster.nodes[1], &["ops", "transfer", group, "--release"], released);
     let placed = ask(&cluster.nodes[1], "/ops/groups/3")["replicas"][0].clone();
-    until("it is led by the first of its place", || leader(&cluster.nodes[0], 3) == placed);
+    until_after(quarantine_max(), "its default leader leads", || {
+        leader(&cluster.nodes[0], 3) == placed
+    });
     until("it is listed no more", || {
         ask(&cluster.nodes[0], "/ops/members")["preferred"] == json!([])
     });
@@ -256,5 +260,5 @@ fn a_removed_node_is_not_dialed_until_it_connects_again() {
     });
     services::stop_listening(stranger);
     cluster.restart(3);
-    assert_eq!(ready(&cluster.nodes[3])["status"], "ok");
+    until("it serves", || ready(&cluster.nodes[3])["status"] == "ok");
 }

@@ -1,10 +1,11 @@
 //! Nodes that form a cluster, die, return, and are replaced.
 
+use model::ids::GroupId;
 use serde_json::json;
 
 use crate::harness::cluster::{Cluster, NAMES, SECRET};
 use crate::harness::http::Request;
-use crate::harness::operator::run;
+use crate::harness::operator::pin_leader;
 use crate::harness::server::{Server, free_port};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
@@ -59,8 +60,7 @@ fn a_node_is_replaced_with_an_empty_disk() {
     cluster.restart(2);
     cluster.check(&sessions, 8);
     until("the new member holds every group", || cluster.sum(2, "starcite_groups_hosted") == 16);
-    // Balancing passes over a node that is short of CPU, but an operator's order does not.
-    until("the new member leads", || run(&cluster.nodes[0], &["ops", "transfer", "3", "c"]).0 == 0);
+    pin_leader(&cluster, GroupId(3), 2);
     cluster.append(&sessions, 9);
     cluster.check(&sessions, 9);
 }

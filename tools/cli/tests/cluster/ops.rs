@@ -58,7 +58,7 @@ fn roll(cluster: &mut Cluster, node: usize, name: &str) {
     says(server, &["ops", "wait-ready", "60000"], "local_ready=true");
     // The runbook continues only when all nodes are ready.
     until("all are there", || run(server, &["ops", "ready-nodes"]).1 == "ready_nodes=a,b,c");
-    assert_eq!(ready(server), json!({"status": "ok", "mode": "write_node"}));
+    until("it serves", || ready(server) == json!({"status": "ok", "mode": "write_node"}));
 }
 
 #[test]

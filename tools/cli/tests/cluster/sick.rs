@@ -13,7 +13,8 @@ use tungstenite::Message;
 use crate::harness::cluster::{Cluster, GROUPS};
 use crate::harness::directory::Directory;
 use crate::harness::disk::SmallDisk;
-use crate::harness::server::alone;
+use crate::harness::operator::give_leadership;
+use crate::harness::server::{alone, raise_priority};
 use crate::harness::session::loose;
 use crate::harness::wait::{throughout, until};
 
@@ -42,10 +43,6 @@ impl Drop for Freeze {
     }
 }
 
-fn await_leadership(cluster: &Cluster) {
-    until("the node leads a group", || 0 < cluster.sum(SICK, "starcite_groups_led"));
-}
-
 #[test]
 #[ignore = "needs root"]
 fn a_hung_disk_fails_no_append_and_silences_no_tail() {
@@ -57,7 +54,7 @@ fn a_hung_disk_fails_no_append_and_silences_no_tail() {
     let cluster = cluster.started();
     let [healthy, sick] = [0, SICK].map(|node| cluster.nodes[node].api());
     let sessions: Vec<_> = (0..2 * GROUPS).map(|_| healthy.session("hung")).collect();
-    await_leadership(&cluster);
+    give_leadership(&cluster, SICK);
     let tails: Vec<_> = sessions.iter().map(|id| sick.tail(id, "cursor=0")).collect();
     let append_to_all = || {
         for session in &sessions {
@@ -90,8 +87,10 @@ fn a_hung_disk_fails_no_append_and_silences_no_tail() {
 #[ignore = "slow"]
 fn the_others_stay_ready_when_a_node_falls_silent() {
     let _alone = alone();
+    // The two other nodes must hold their elections in time. They need little CPU.
+    raise_priority();
     let cluster = Cluster::start();
-    await_leadership(&cluster);
+    give_leadership(&cluster, SICK);
     cluster.nodes[SICK].signal(Signal::STOP);
     thread::scope(|scope| {
         for number in 0..32 {

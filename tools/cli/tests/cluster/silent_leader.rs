@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::harness::cluster::{Cluster, GROUPS};
 use crate::harness::http::Request;
+use crate::harness::operator::give_leadership;
 use crate::harness::server::alone;
 use crate::harness::session::{Api, loose};
 use crate::harness::wait::until;
@@ -38,7 +39,7 @@ fn no_request_fails_and_no_event_is_doubled_when_a_leader_falls_silent() {
     let sessions: Vec<String> = (0..2 * GROUPS).map(|_| api.session("chat")).collect();
     let turns = &AtomicUsize::new(0);
     let is_silent = &AtomicBool::new(false);
-    until("the node leads a group", || 0 < cluster.sum(SILENT, "starcite_groups_led"));
+    give_leadership(&cluster, SILENT);
     let written: Vec<Vec<String>> = thread::scope(|scope| {
         let mut clients = Vec::new();
         for (session, node) in sessions.iter().zip([0, ROUTER].into_iter().cycle()) {

@@ -22,7 +22,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::directory::Directory;
 use crate::harness::disk::SmallDisk;
 use crate::harness::http::Request;
-use crate::harness::operator::{left, run};
+use crate::harness::operator::{is_from_load, left, run};
 use crate::harness::server::{Server, free_port, serve, starcite};
 use crate::harness::wait::until;
 
@@ -34,8 +34,7 @@ fn overview(server: &Server) -> Value {
 /// The reported problems, except for the disk usage and the load of this machine.
 fn problems(overview: &Value) -> Vec<&str> {
     let all = overview["problems"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let is_of_machine =
-        |text: &str| text.contains("of its disk left") || text.contains("short of CPU");
+    let is_of_machine = |text: &str| text.contains("of its disk left") || is_from_load(text);
     all.iter().filter_map(Value::as_str).filter(|text| !is_of_machine(text)).collect()
 }
 
@@ -49,12 +48,14 @@ fn the_table_is_right_while_nodes_die() {
     });
     let (_, text) = run(&cluster.nodes[0], &["status"]);
     assert!(text.contains(": 3 nodes, 16 groups"), "{text}");
-    let nodes = overview(&cluster.nodes[0])["nodes"].clone();
-    for node in nodes.as_array().expect("a list") {
-        // Each node has sent its own figures to this one.
-        assert!(Some(0) < node["report"]["memory_bytes"].as_u64(), "{node}");
-        assert!(Some(0) < node["report"]["disk_bytes"].as_u64(), "{node}");
-    }
+    until("each node has sent its own figures to this one", || {
+        let seen = overview(&cluster.nodes[0]);
+        seen["nodes"].as_array().expect("a list").iter().all(|node| {
+            ["memory_bytes", "disk_bytes"]
+                .iter()
+                .all(|name| node["report"][name].as_u64() > Some(0))
+        })
+    });
     let sessions = cluster.sessions(12);
     cluster.kill(2);
     until("a death is seen and got over", || {

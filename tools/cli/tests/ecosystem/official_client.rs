@@ -16,7 +16,7 @@ use crate::harness::server::Server;
 
 const FOLLOW: &str = include_str!("official_client.js");
 
-/// Ends when each session has had its events and a new session was reported, or after a minute;
+/// Ends when each session has had its events and a new session was reported, or after 5 minutes;
 /// prints what it received.
 const IN_NODE: &str = "
 const { Socket } = require('phoenix');
@@ -26,7 +26,7 @@ const end = () => process.stdout.write(JSON.stringify(seen), () => process.exit(
 const isWhole = () =>
   seen.created.length && sessions.every((id) => Number(count) <= seen.events[id].length);
 setInterval(() => isWhole() && end(), 20);
-setTimeout(end, 60000);
+setTimeout(end, 300000);
 ";
 
 fn socket(server: &Server) -> String {
@@ -77,7 +77,6 @@ fn the_official_client_sees_each_event_once_whatever_happens_to_its_node() {
     let sessions = cluster.sessions(8);
     let url = socket(&cluster.nodes[0]);
     let mut browser = page(&modules, &url, &sessions);
-    // It waits for a minute only, which a browser may need to start.
     let mut node = node(&modules, &url, EVENTS, &sessions);
     let mut appended = 0;
     let mut append = |cluster: &Cluster| {

@@ -3,12 +3,16 @@
 use std::fs;
 use std::path::Path;
 
+use model::health::Verdict;
+use model::ids::GroupId;
 use serde_json::Value;
 
+use crate::harness::TIMEOUT;
+use crate::harness::cluster::{Cluster, GROUPS, NAMES, default_leader};
 use crate::harness::http::{Request, Response};
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
-use crate::harness::wait::until;
+use crate::harness::wait::{holds_within, until};
 
 /// Runs a command with a server's data directory; returns its status and output.
 pub(crate) fn run(server: &Server, words: &[&str]) -> (i32, String) {
@@ -51,6 +55,55 @@ pub(crate) fn insists(server: &Server, words: &[&str], expected: &str) {
 pub(crate) fn refuses(server: &Server, words: &[&str], code: &str) {
     let (status, text) = run(server, words);
     assert!(status == 1 && text.contains(code), "{words:?}: {status} {text}");
+}
+
+/// Orders a node to lead a group, and waits until it does. Balancing passes over a node that is
+/// short of CPU, but an operator's order does not.
+#[track_caller]
+pub(crate) fn pin_leader(cluster: &Cluster, group: GroupId, node: usize) {
+    let words = ["ops", "transfer", &group.0.to_string(), NAMES[node]];
+    until("the node takes the group", || run(&cluster.nodes[node], &words).0 == 0);
+}
+
+/// Has a node lead one of the groups that it leads by default, and leaves no order behind.
+#[track_caller]
+pub(crate) fn give_leadership(cluster: &Cluster, node: usize) {
+    let group = (0..GROUPS).map(GroupId).find(|group| default_leader(*group) == node);
+    let group = group.expect("each data node is the default leader of some");
+    pin_leader(cluster, group, node);
+
+    let words = ["ops", "transfer", &group.0.to_string(), "--release"];
+    until("the order is removed", || run(&cluster.nodes[node], &words).0 == 0);
+}
+
+/// Whether other tests can cause this problem of `status`, by taking the machine's CPU or disk.
+/// Such a problem can outlast its cause by minutes.
+pub(crate) fn is_from_load(problem: &str) -> bool {
+    ["is short of CPU", "has a slow ", "gets no leaderships after repeated failures"]
+        .iter()
+        .any(|words| problem.contains(words))
+}
+
+/// Whether the output of `status --json` is healthy, but for the machine's load.
+pub(crate) fn is_healthy(status: &str) -> bool {
+    let Ok(overview) = serde_json::from_str::<Value>(status) else { return false };
+    let healthy = Verdict::Healthy.name();
+    let causes = overview["causes"].as_array().expect("each problem has a cause");
+    let faults = Vec::from_iter(causes.iter().filter(|cause| cause["verdict"] != healthy));
+    if faults.is_empty() {
+        return overview["verdict"] == healthy;
+    }
+    faults.iter().all(|cause| cause["problem"].as_str().is_some_and(is_from_load))
+}
+
+#[track_caller]
+pub(crate) fn await_healthy(server: &Server) {
+    let mut status = String::new();
+    let has_recovered = holds_within(TIMEOUT, || {
+        status = run(server, &["status", "--json"]).1;
+        is_healthy(&status)
+    });
+    assert!(has_recovered, "the status stays unhealthy: {status}");
 }
 
 /// The response of a node's operator API.

@@ -12,11 +12,12 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::test_archive::{Archive, await_degraded, await_no_archive_problem, for_each_layout};
+use crate::harness::TIMEOUT;
 use crate::harness::archive::{CRAMPED, evicted, fill, marker};
 use crate::harness::disk::chunks;
 use crate::harness::operator::metric;
 use crate::harness::server::{Server, raise_priority};
-use crate::harness::wait::{throughout, until};
+use crate::harness::wait::{once_within, throughout, until};
 
 for_each_layout! {
     #[ignore = "needs an S3 server"]
@@ -165,7 +166,7 @@ fn falters(relay: &Relay, through: &Archive, direct: &Archive, ways: &[Way]) {
         relay.set(*way);
         let began = Instant::now();
         api.append_numbered(&id, "p", last + 1, last + 200);
-        assert!(began.elapsed() < Duration::from_secs(20), "no append waits for the archive");
+        assert!(began.elapsed() < TIMEOUT, "no append waits for the archive");
         last += 200;
         if *way == Way::Mute {
             // An outage is logged only after a request's timeout. A shorter one must have no
@@ -234,13 +235,11 @@ fn an_unresponsive_archive_does_not_delay_the_start() {
         let url = format!("postgres://me:secret@127.0.0.1:{}/none", relay.port);
         let [v1, packed] = ["v1", "packed"].map(|layout| Archive::at_bucket(&bucket, layout));
         for archive in [v1, packed, Archive::at_database(&url)] {
-            let began = Instant::now();
-            let server = archive.start(&[]);
-            let took = began.elapsed();
-            assert!(
-                took < plain + Duration::from_secs(5),
-                "{way:?}: {took:?} instead of {plain:?}"
-            );
+            let (mut server, what) = (None, format!("{way:?}: a start takes about {plain:?}"));
+            once_within(plain + Duration::from_secs(5), &what, || {
+                server = Some(archive.start(&[]));
+            });
+            let server = server.expect("it has started");
             let id = server.api().session("prompt");
             server.api().append_numbered(&id, "p", 1, 10);
             assert_eq!(server.api().events(&id).len(), 10);

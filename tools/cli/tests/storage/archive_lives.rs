@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::test_archive::{Archive, for_each_layout};
 use crate::harness::archive::{evicted, fill};
 use crate::harness::deletion::AT_ONCE;
-use crate::harness::operator::{export, metric, run};
+use crate::harness::operator::{await_healthy, export, metric, run};
 use crate::harness::server::Server;
 use crate::harness::wait::until;
 
@@ -114,7 +114,7 @@ fn a_session_that_has_ended_leaves_no_conflict_and_no_backlog() {
         let pending = ["starcite_archive_pending_rows", "starcite_archive_pending_sessions"];
         pending.iter().all(|name| metric(&server.api(), name) < 0.5)
     });
-    until("the cluster is healthy", || run(&server, &["status"]).0 == 0);
+    await_healthy(&server);
 }
 
 #[test]

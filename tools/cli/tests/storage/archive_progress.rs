@@ -11,7 +11,7 @@ use services::{Fault, FaultyGateway, MemoryStore, Postgres, Rules};
 use super::test_archive::{Archive, await_degraded, await_no_archive_problem, for_each_layout};
 use crate::harness::operator::{ask, metric, run};
 use crate::harness::server::Server;
-use crate::harness::wait::{throughout, until};
+use crate::harness::wait::{throughout, until, until_after};
 
 const STALLED: &str = r#"starcite_problem{cause="archive_stalled"}"#;
 const NOT_RESTORED: &str = r#"starcite_problem{cause="archive_not_restored"}"#;
@@ -40,7 +40,7 @@ fn stalls(archive: &Archive, set_broken: impl Fn(bool), cause: &str) {
 
     set_broken(true);
     create(&server, "stuck");
-    until("the stall is noticed", || {
+    until_after(LONG, "the stall is noticed", || {
         append(&server, "busy");
         thread::sleep(Duration::from_millis(400));
         metric(&server.api(), STALLED) == 1.0
@@ -141,7 +141,7 @@ fn an_archive_that_falls_behind_in_waves_stays_stalled() {
                 }
             }
         });
-        until("the stall is noticed", || metric(&api, STALLED) == 1.0);
+        until_after(LONG, "the stall is noticed", || metric(&api, STALLED) == 1.0);
         throughout(WAVE_INTERVAL, "the backlog shrinks only between two waves", || {
             metric(&api, STALLED) == 1.0
         });

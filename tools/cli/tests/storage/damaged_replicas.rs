@@ -10,7 +10,7 @@ use super::idle_sessions::damage_title;
 use crate::harness::cluster::{Cluster, GROUPS};
 use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::disk::flip;
-use crate::harness::operator::run;
+use crate::harness::operator::{await_healthy, run};
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::loose;
 use crate::harness::wait::until;
@@ -59,7 +59,7 @@ fn three_leaders_with_damage_in_their_own_groups_heal_each_other() {
     });
     for (node, chat) in pairs() {
         until("the damage is gone", || !has_text(node.data(), "=title of"));
-        await_status(node, "healthy");
+        await_healthy(node);
         assert_eq!(node.api().events(chat).len(), 1);
     }
 }

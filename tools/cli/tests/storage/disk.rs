@@ -21,6 +21,7 @@ use crate::harness::deletion::AT_ONCE;
 use crate::harness::directory::Directory;
 use crate::harness::disk::{SmallDisk, flip};
 use crate::harness::http::{Request, Response};
+use crate::harness::operator::give_leadership;
 use crate::harness::random::noise;
 use crate::harness::server::{Server, alone};
 use crate::harness::session::Api;
@@ -149,7 +150,7 @@ fn a_node_with_a_full_disk_transfers_its_leaderships() {
     let api = cluster.nodes[1].api();
     let ids: Vec<String> = (0..16).map(|_| api.session("shared")).collect();
     let mut heads = vec![0_u64; ids.len()];
-    until("it leads something", || 0 < cluster.sum(0, "starcite_groups_led"));
+    give_leadership(&cluster, 0);
     disk.fill(4 * 1024 * 1024);
     let mut clients: Vec<Api> = ids.iter().map(|_| cluster.nodes[1].api()).collect();
     let mut append = |heads: &mut [u64]| {

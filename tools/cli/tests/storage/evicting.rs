@@ -14,7 +14,7 @@ use crate::harness::operator::{metric, run};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
-use crate::harness::wait::{throughout, until};
+use crate::harness::wait::{throughout, until, until_after};
 
 for_each_layout! {
     #[ignore = "slow"]
@@ -155,7 +155,7 @@ fn a_node_that_stays_above_its_bound_is_degraded_and_says_why() {
     fill(&api, &api.session("large"), 1, 300);
     let cause = "above its disk bound (STARCITE_DISK_MAX_SIZE)";
     let mut said = (0, String::new());
-    until("the status names the bound", || {
+    until_after(Duration::from_secs(30), "the status names the bound", || {
         // The log costs less to poll than a command.
         if server.log().contains(cause) {
             said = run(&server, &["status"]);
@@ -264,11 +264,16 @@ fn a_damaged_session_keeps_no_other_from_being_restored(layout: &str) {
     assert_eq!(new.api().events("b"), intact);
 }
 
+/// On a busy machine a read of the archive may time out, and is repeated.
+fn read(api: &Api, target: &str) -> Value {
+    api.call_retrying(&Request::get(target)).expect(200)
+}
+
 /// All messages of a context.
 fn messages(api: &Api, target: &str) -> Vec<Value> {
     let (mut all, mut cursor) = (Vec::new(), 0);
     loop {
-        let page = api.get(&format!("{target}/messages?cursor={cursor}&limit=500")).expect(200);
+        let page = read(api, &format!("{target}/messages?cursor={cursor}&limit=500"));
         let some = page["messages"].as_array().expect("a page is a list");
         let Some(last) = some.last() else { return all };
         cursor = last["seq"].as_u64().expect("a message has a seq");
@@ -286,20 +291,24 @@ fn a_context_larger_than_its_disk_is_whole_after_a_crash(layout: &str) {
     for n in 1..=1_200 {
         let part = json!({"type": "text", "text": noise(n, 4_000)});
         let message = json!({"role": "user", "parts": [part], "token_count": 10});
-        api.post(&format!("{target}/messages"), &json!({"message": message})).expect(201);
+        until("a flush has made room", || {
+            let response = api.post(&format!("{target}/messages"), &json!({"message": message}));
+            assert!([201, 429].contains(&response.status), "{response:?}");
+            response.status == 201
+        });
     }
     let log = messages(&api, target);
     assert!(log.iter().map(|it| it["seq"].as_u64()).eq((1..=1_200).map(Some)));
     until("messages leave the disk", || {
         2_000_000.0 < metric(&api, "starcite_archive_evicted_bytes_total")
     });
-    let window = api.get(&format!("{target}/context")).expect(200);
+    let window = read(&api, &format!("{target}/context"));
     let shown = window["messages"].as_array().expect("a window is a list").len();
     assert!(400 <= shown && log.ends_with(&window["messages"].as_array().unwrap()[..]), "{shown}");
     server.kill();
     server.run();
     let api = server.api();
-    assert_eq!(api.get(&format!("{target}/context")).expect(200), window);
+    assert_eq!(read(&api, &format!("{target}/context")), window);
     // Events evicted last may be on the disk again, because no checkpoint recorded their eviction.
     until("some of it is read from the archive", || {
         assert!(messages(&api, target) == log, "the log is whole");

@@ -11,10 +11,10 @@ use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::directory::Directory;
 use crate::harness::disk::{chunks, flip};
 use crate::harness::http::Request;
-use crate::harness::operator::{metric, run};
+use crate::harness::operator::{await_healthy, metric, run};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
-use crate::harness::session::{Api, loose};
+use crate::harness::session::{Api, loose, numbered};
 use crate::harness::tokens::with;
 use crate::harness::wait::until;
 
@@ -231,7 +231,7 @@ fn a_cluster_node_starts_and_heals_after_its_tables_were_overwritten() {
     node.run();
     until("the node reports the damage", || node.log().contains("a page of a table is damaged"));
     until("the tables are replaced", || damaged.iter().all(|path| !path.exists()));
-    until("the status is healthy", || run(node, &["status"]).1.contains("healthy"));
+    await_healthy(node);
     node.kill();
     let (status, text) = run(node, &["export", node.data().to_str().unwrap()]);
     assert_eq!((status, text.matches("<title ").count()), (0, CHATS));
@@ -304,7 +304,7 @@ fn a_cluster_node_heals_a_damaged_table() {
     let mut cluster = filled_with_third_down();
     damage_title(&cluster.nodes[2], b"<title 7>");
     let api = cluster.nodes[0].api();
-    until("the others lead", || api.append(&id(7), &loose("again")).status == 201);
+    until("the others lead", || api.append(&id(7), &numbered("p", 1)).status == 201);
     cluster.nodes[2].run();
     let node = &cluster.nodes[2];
     until("the node finds the damage", || node.log().contains("a page of a table is damaged"));
@@ -312,5 +312,5 @@ fn a_cluster_node_heals_a_damaged_table() {
         has_text(node.data(), "<title 7>") && !has_text(node.data(), "=title 7>")
     });
     assert_eq!(node.api().events(&id(7)).len(), 2);
-    until("the status is healthy", || run(node, &["status"]).1.contains("healthy"));
+    await_healthy(node);
 }

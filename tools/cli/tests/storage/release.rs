@@ -171,10 +171,13 @@ fn repeat(api: &Api, id: &str, event: &Value) {
             body[name] = value.clone();
         }
     }
-    let reply = api.append(id, &body).expect(201);
+    let append = |body: &Value| {
+        api.call_retrying(&Request::post(&format!("/v1/sessions/{id}/append")).json(body))
+    };
+    let reply = append(&body).expect(201);
     assert_eq!((&reply["seq"], &reply["deduped"]), (&event["seq"], &json!(true)), "{id}");
     body["payload"] = json!({"other": true});
-    assert_eq!(api.append(id, &body).status, 409, "the same number for another event");
+    assert_eq!(append(&body).status, 409, "the same number for another event");
 }
 
 /// Opens the directory of a version that has recorded so many reads of later features.
@@ -332,7 +335,8 @@ fn cluster_is_complete_and_usable(version: &str) {
         until("it has repacked", || metric(&node.api(), "starcite_chunks_to_repack") == 0.0);
     }
     let api = cluster.nodes[0].api();
-    api.post("/v1/sessions/old-1/redact?forks=true", &json!({"from": 1, "to": 1})).expect(200);
+    let redaction = Request::post("/v1/sessions/old-1/redact?forks=true");
+    api.call_retrying(&redaction.json(&json!({"from": 1, "to": 1}))).expect(200);
     assert_eq!(api.events("old-1")[0]["payload"].get("fill"), None);
 }
 

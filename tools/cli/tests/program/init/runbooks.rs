@@ -11,6 +11,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use super::machine::{Machine, shell, succeeds};
 use crate::harness::authority::Authority;
 use crate::harness::directory::Directory;
+use crate::harness::operator::is_healthy;
 use crate::harness::server::free_port;
 use crate::harness::wait::until;
 
@@ -83,15 +84,21 @@ impl Site {
             let (place, commands) = step.split_once('\n').unwrap();
             printed = self.run(place, commands);
         }
-        self.await_status(&[&format!("healthy: {} node", self.machines.len())]);
+        self.await_status(&[&format!(": {} node", self.machines.len())]);
+        until("the cluster is healthy", || is_healthy(&self.status("--json")));
         printed
+    }
+
+    fn status(&self, flags: &str) -> String {
+        let output = self.machines["a"].shell(&format!("starcite status {flags}")).output();
+        let status = String::from_utf8(output.unwrap().stdout).unwrap();
+        println!("{status}");
+        status
     }
 
     fn await_status(&self, parts: &[&str]) {
         until(&format!("the status has {parts:?}"), || {
-            let status = self.machines["a"].shell("starcite status").output().unwrap().stdout;
-            let status = String::from_utf8(status).unwrap();
-            println!("{status}");
+            let status = self.status("");
             parts.iter().all(|part| status.contains(part))
         });
     }

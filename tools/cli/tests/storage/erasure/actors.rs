@@ -178,7 +178,8 @@ fn deleting_a_user_names_the_command_that_erases_them_from_shared_sessions() {
     command(&server, &backend, &["delete", "--owner", "user:bob", "--yes"])
         .says(0, "other owners' sessions remains; `starcite redact SESSION --actor user:bob`");
     let words = [&["redact", "ann"], &BOB[..]].concat();
-    let run = post(bob, "/v1/sessions/ann/runs", json!({})).expect(201)["run"].take();
+    let run =
+        post(bob, "/v1/sessions/ann/runs", json!({"ttl_seconds": 600})).expect(201)["run"].take();
     command(&server, bob, &words).says(1, "a run of user:bob is active in ann");
     assert!(has_address());
 

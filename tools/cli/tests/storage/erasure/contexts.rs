@@ -104,7 +104,15 @@ fn a_node_searches_the_groups_of_which_it_has_no_replica() {
     let cluster = Cluster::stopped(4).started();
     let paths: Vec<String> = (0..40).map(|n| format!("/v1/contexts/{n}")).collect();
     paths.iter().for_each(|path| create(&cluster.nodes[0], path, &json!("ann"), SECRET));
-    delete(&cluster.nodes[3], "user=ann", &[]).says(0, "deleted_at");
+    // A replica declines a search while it is behind or busy.
+    let mut receipts = String::new();
+    until("the command succeeds", || {
+        let Ended { status, output, errors } = delete(&cluster.nodes[3], "user=ann", &[]);
+        assert!(status == Some(0) || errors.contains("status 503"), "{errors}");
+        receipts += &output;
+        status == Some(0)
+    });
+    assert!(receipts.contains("deleted_at"), "{receipts}");
     for path in &paths {
         assert_eq!(status(&cluster.nodes[1], Request::get(path)), 404, "{path}");
     }

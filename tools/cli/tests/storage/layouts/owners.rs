@@ -5,7 +5,7 @@ use std::fs;
 use super::{Archive, append, create, evicted, in_both_layouts, read};
 use crate::harness::archive::{CRAMPED, prolong_next_claim};
 use crate::harness::deletion::AT_ONCE;
-use crate::harness::operator::{export, metric, run};
+use crate::harness::operator::{await_healthy, export, metric, run};
 use crate::harness::wait::until;
 
 in_both_layouts! {
@@ -46,7 +46,7 @@ fn a_second_cluster_neither_writes_nor_erases(layout: &str) {
     assert!(!archive.has_text("of the second cluster"));
     assert_eq!(metric(&api, "starcite_archive_evicted_bytes_total"), 0.0);
     assert_eq!(api.events("second").len(), 700);
-    until("the owner is healthy", || run(&owner, &["status"]).0 == 0);
+    await_healthy(&owner);
 }
 
 fn a_new_cluster_takes_an_abandoned_archive_over(layout: &str) {

@@ -2,6 +2,8 @@
 //! resume at every seq, in both directions.
 
 use histories::dice::Dice;
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 
 use super::{first_seq, seq};
@@ -19,6 +21,8 @@ use crate::harness::session::Api;
 use crate::harness::sse::Stream;
 use crate::harness::wait::until;
 
+/// After this time a replica gives up its search for the last events, and the tail begins at 0.
+const SEARCH: Duration = Duration::from_secs(3);
 /// The type and the actor of each writer. Two share a type.
 const WRITERS: [(&str, &str); 6] = [
     ("task.0.token", "agent:a"),
@@ -138,7 +142,7 @@ fn check_router(mut cluster: Cluster) {
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[("STARCITE_SHARDS", "1")]));
     let cluster = cluster.started();
     let router = &cluster.nodes[3];
-    let id = router.api().session("chat");
+    let id = cluster.sessions(1).remove(0);
     let run = write(&router.api(), &id, 30, dice);
     check(router, &id, dice);
     check_tails(router, &id, &run);
@@ -233,8 +237,13 @@ fn check_tails(server: &Server, id: &str, run: &Value) {
     let pieces_without_across = View { joins_across: false, ..view }.shown(&events).len();
 
     let target = format!("/v1/sessions/{id}/tail?last=3&{}", view.query());
+    let began = Instant::now();
     let mut tail = Stream::open(server, &target, &[]);
-    follow(view, &events, index(first_seq(&shown[shown.len() - 3])) - 1, || tail.event().1);
+    let first = tail.event().1;
+    let has_given_up = first_seq(&first) == first_seq(&shown[0]) && began.elapsed() >= SEARCH;
+    let cursor = if has_given_up { 0 } else { index(first_seq(&shown[shown.len() - 3])) - 1 };
+    let mut first = Some(first);
+    follow(view, &events, cursor, || first.take().unwrap_or_else(|| tail.event().1));
 
     let (mut socket, topic) = (Phoenix::connect(server.address()), format!("tail:{id}"));
     let excluded = view.filter.strip_prefix("exclude_types=").unwrap();

@@ -3,13 +3,14 @@
 use std::fs;
 use std::time::Duration;
 
+use model::ids::Placement;
 use serde_json::Value;
 
 use super::{await_agreement, await_problem, backup, durably_evicted, in_all_stores, memory};
 use crate::harness::archive::CRAMPED;
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, GROUPS};
 use crate::harness::deletion::AT_ONCE;
-use crate::harness::operator::{ask, metric, says};
+use crate::harness::operator::{ask, metric, pin_leader, says};
 use crate::harness::server::Server;
 use crate::harness::wait::{throughout, until};
 use crate::storage::layouts::{Archive, append, await_evicted, create, read};
@@ -132,13 +133,13 @@ fn the_wrong_setting_of_an_emptied_node_does_not_spread() {
     fs::remove_dir_all(cluster.nodes[2].data()).unwrap();
     restart(&mut cluster, &wrong);
     await_problem(&cluster.nodes[2], "c archives and evicts nothing to archive");
-    let mut ids = Vec::new();
-    until("the node leads a session", || {
-        ids.extend(cluster.sessions(1));
-        cluster.append(&ids[ids.len() - 1..], 1);
-        let status = ask(&cluster.nodes[2], "/ops/status");
-        std::thread::sleep(Duration::from_millis(200));
-        Some(0) < status["archive"]["pending_events"].as_u64()
+    let (ids, mut events) = (cluster.sessions(1), 0);
+    pin_leader(&cluster, Placement::new(GROUPS, 1).founding_group(&ids[0]), 2);
+    until("events wait at the node", || {
+        // Another node may lead for a moment, and archive the earlier ones.
+        events += 1;
+        cluster.append(&ids, events);
+        ask(&cluster.nodes[2], "/ops/status")["archive"]["pending_events"].as_u64() > Some(0)
     });
     throughout(Duration::from_secs(1), "it copies nothing", || wrong.says(&["ls"]).is_empty());
 
