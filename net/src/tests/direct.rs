@@ -106,13 +106,11 @@ fn let_read(other: &mut Client) {
 }
 
 /// Whether an attempt takes the direct path. A sweep between a head and its body gives the request
-/// to hyper, so one of several attempts is enough.
-fn is_direct(server: &Server, mut attempt: impl FnMut()) -> bool {
-    (0..5).any(|_| {
-        let before = server.paths.direct();
-        attempt();
-        before < server.paths.direct()
-    })
+/// to hyper, so on a slow machine only some attempts do.
+fn is_direct(server: &Server, attempt: impl FnOnce()) -> bool {
+    let before = server.paths.direct();
+    attempt();
+    before < server.paths.direct()
 }
 
 #[test]
@@ -159,7 +157,8 @@ fn only_the_listed_shapes_are_direct() {
                 client.send(request);
                 client.response().expect("a response");
             };
-            assert_eq!(is_direct(&server, attempt), expected, "{request:.200}");
+            let is_any_direct = (0..5).any(|_| is_direct(&server, attempt));
+            assert_eq!(is_any_direct, expected, "{request:.200}");
         }
     }
 }

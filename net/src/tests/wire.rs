@@ -216,8 +216,14 @@ fn a_client_that_half_closes_gets_its_response() {
 fn an_idle_connection_ends_after_what_is_set() {
     let idle = Duration::from_millis(100);
     let server = Server::special(Special { idle, ..Special::default() });
-    let mut client = server.connect();
-    assert_eq!(client.ask("GET", "/health/live", "").status, 200);
+    // A pause after connecting can use up the idle time before the request.
+    let served = |_| {
+        let mut client = server.connect();
+        client.send("GET /health/live HTTP/1.1\r\nhost: test\r\n\r\n");
+        assert_eq!(client.response()?.status, 200);
+        Some(client)
+    };
+    let mut client = (0..10).find_map(served).expect("a request comes in time");
     let began = Instant::now();
     assert_eq!(client.response(), None);
     assert!(began.elapsed() < Duration::from_secs(30));

@@ -361,10 +361,14 @@ fn a_closing_listener_accepts_begun_connections_only() {
         let address = listener.local_addr().unwrap();
         let mut early = Peer::connect(address).unwrap();
         listener.begin_no_more().unwrap();
-        let began = Instant::now();
-        let refused = Peer::connect_timeout(&address, Duration::from_secs(5)).unwrap_err();
-        assert_eq!(refused.kind(), ErrorKind::ConnectionRefused, "it asks elsewhere");
-        assert!(began.elapsed() < Duration::from_millis(500), "at once: {:?}", began.elapsed());
+        // A pause delays one attempt. A dropped SYN would delay each by a second.
+        let is_refused_at_once = |_| {
+            let began = Instant::now();
+            let refused = Peer::connect_timeout(&address, Duration::from_secs(5)).unwrap_err();
+            assert_eq!(refused.kind(), ErrorKind::ConnectionRefused, "it asks elsewhere");
+            began.elapsed() < Duration::from_millis(500)
+        };
+        assert!((0..10).any(is_refused_at_once));
         early.write_all(b"word").unwrap();
         let mut stream = listener.accept_waiting().expect("the kernel holds it");
         stream.read_exact(&mut [0; 4]).await.unwrap();

@@ -55,11 +55,18 @@ fn logging_does_not_wait_for_a_stalled_reader() {
     }
     QUEUE.finish(Duration::from_millis(50));
     assert!(began.elapsed() < Duration::from_secs(30), "all came back");
-    reads.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+    reads.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
     let mut kept = Vec::new();
-    assert!(reads.read_to_end(&mut kept).is_err(), "the writer goes on");
+    thread::scope(|scope| {
+        let finishing = scope.spawn(|| QUEUE.finish(Duration::from_mins(1)));
+        // Silence alone may be a pause of the writer.
+        let mut is_written = false;
+        while !is_written {
+            is_written = finishing.is_finished();
+            assert!(reads.read_to_end(&mut kept).is_err(), "the writer goes on");
+        }
+    });
     assert_eq!(kept.len() % line.len(), 0, "lines are whole");
     let kept = kept.len() / line.len();
     assert!((LOG_QUEUE_BYTES / line.len()..lines).contains(&kept), "{kept} of {lines}");
-    QUEUE.finish(Duration::ZERO);
 }

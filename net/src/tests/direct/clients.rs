@@ -1,7 +1,7 @@
 //! Replays the heads of real clients, as they were recorded from each one's connection.
 
 use super::{EVENT, is_direct, let_read, start};
-use crate::tests::server::Special;
+use crate::tests::server::{Special, until};
 
 /// A client, and the headers of its append and of its read. The body is [`EVENT`].
 const CLIENTS: &[(&str, &str, &str)] = &[
@@ -116,7 +116,7 @@ fn real_clients_append_directly_between_their_reads() {
         let read = head("GET /v1/sessions/s/events?last=1", of_read);
         let mut client = server.connect();
         for is_body_apart in [false, true, false] {
-            let attempt = || {
+            let mut attempt = || {
                 if is_body_apart {
                     client.send(&append);
                     let_read(&mut other);
@@ -128,7 +128,8 @@ fn real_clients_append_directly_between_their_reads() {
                 client.send(&read);
                 assert_eq!(client.response().unwrap().status, 200, "{name}");
             };
-            assert!(is_direct(&server, attempt), "{name}, with its body apart: {is_body_apart}");
+            let what = format!("{name} appends directly, with its body apart: {is_body_apart}");
+            until(&what, || is_direct(&server, &mut attempt));
         }
     }
 }
