@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import time
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
 
 import pytest
 from conftest import Network, Server
+from gateway import Gateway
 
 from starcite import AsyncRun, AsyncSession, AsyncStarcite, StarciteError
+from starcite._background import AsyncRepeated
 
 
 def with_session(url: str, test: Callable[[AsyncSession], Awaitable[None]]) -> None:
@@ -29,13 +31,12 @@ async def status(chat: AsyncSession) -> str:
 
 def test_a_stop_ends_at_once_what_the_block_awaits(shared_server: Server) -> None:
     async def test(chat: AsyncSession) -> None:
-        began = time.monotonic()
-        async with chat.run() as run:
+        # No renewal is due within the test's time limit.
+        async with chat.run(ttl_seconds=3600) as run:
             stopping = asyncio.ensure_future(chat.stop())
-            await asyncio.sleep(5)
+            await asyncio.Event().wait()
         assert run.is_stopped
         assert await stopping
-        assert time.monotonic() - began < 3
         assert await status(chat) == "stopped"
         # The task is as if it had never been cancelled.
         await asyncio.wait_for(asyncio.sleep(0.01), 60)
@@ -69,10 +70,12 @@ def test_a_deletion_ends_at_once_what_the_block_awaits(shared_server: Server) ->
 
 def test_a_renewal_notices_a_deletion_without_the_tail(shared_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(AsyncRun, "_watch", lambda _: asyncio.sleep(0))
+    # A short TTL would bring the renewal as soon, but the run could lapse on a busy machine.
+    monkeypatch.setattr("starcite._async.AsyncRepeated", lambda renew, _: AsyncRepeated(renew, 0.05))
 
     async def test(chat: AsyncSession) -> None:
         async def wait_in_deleted_chat() -> None:
-            async with chat.run(ttl_seconds=6):
+            async with chat.run(ttl_seconds=3600):
                 await chat.delete()
                 await asyncio.Event().wait()
 
@@ -91,18 +94,26 @@ def test_appends_made_together_are_one_request_in_order(shared_server: Server) -
     with_session(shared_server.url, test)
 
 
-def test_a_cancelled_append_that_was_not_sent_is_not_stored(shared_server: Server) -> None:
+def test_a_cancelled_append_that_was_not_sent_is_not_stored(gateway: Gateway) -> None:
+    is_held, is_released = threading.Event(), threading.Event()
+
+    def hold(*_: object) -> None:
+        is_held.set()
+        is_released.wait(60)
+
     async def test(chat: AsyncSession) -> None:
+        gateway.before = hold
         first = asyncio.ensure_future(chat.append("n", {"n": 0}))
-        for _ in range(5):
-            await asyncio.sleep(0)  # Its request is under way then.
+        assert await asyncio.to_thread(is_held.wait, 60)
         second, third = (asyncio.ensure_future(chat.append("n", {"n": n})) for n in (1, 2))
-        await asyncio.sleep(0)
+        await asyncio.sleep(0)  # Both are queued behind the held request then.
         second.cancel()
+        await asyncio.wait([second])
+        is_released.set()
         assert [(await first)["seq"], (await third)["seq"]] == [1, 2]
         assert [event["payload"]["n"] for event in (await chat.events())["events"]] == [0, 2]
 
-    with_session(shared_server.url, test)
+    with_session(gateway.url, test)
 
 
 def test_a_pipe_does_not_wait_for_tokens_that_are_stored(shared_server: Server) -> None:
