@@ -22,7 +22,7 @@ use crate::harness::operator::run;
 use crate::harness::server::Server;
 use crate::harness::session::{Api, unique};
 use crate::harness::tokens::with;
-use crate::harness::wait::until;
+use crate::harness::wait::{beat_timer, until};
 
 /// What a webhook does with a call.
 type Answer = (u16, Value);
@@ -220,27 +220,36 @@ fn operators_learn_of_unreachable_workers() {
 
 #[test]
 fn a_wake_ends_with_its_lease() {
+    beat_timer(Duration::from_secs(3), outlast_lease);
+}
+
+/// Returns `None` if a callback fails after the test has let the lease run out.
+fn outlast_lease(lease: Duration) -> Option<()> {
     let server = Server::start_with(&allowed());
     let api = server.api();
     let webhook = Webhook::start(&[(200, json!({}))]);
-    let id = subscribe(&api, "jobs", &webhook, 3_000);
+    let id = subscribe(&api, "jobs", &webhook, lease.as_millis().try_into().unwrap());
     stream(&api, "jobs/1");
     let (_, first) = webhook.next();
-    let (_, second) = webhook.next();
+    let (mut renewed_at, second) = webhook.next();
     assert_eq!((&first["generation"], &second["generation"]), (&json!(1), &json!(2)));
     is_refused(&api.call(&report(&id, "/callback", &first, &all_done(&first))), 409, "FENCED");
+    let mut call_back = |body: &Value| {
+        let previous = std::mem::replace(&mut renewed_at, Instant::now());
+        let response = api.call(&report(&id, "/callback", &second, body));
+        (response.status == 200 || previous.elapsed() < lease / 2).then(|| response.expect(200))
+    };
     // The worker is slow, and says so.
     for _ in 0..12 {
-        thread::sleep(Duration::from_millis(400));
-        let answer = api.call(&report(&id, "/callback", &second, &json!({}))).expect(200);
-        assert_eq!(answer, json!({"ok": true, "next_wake": false}));
+        thread::sleep(lease * 2 / 15);
+        assert_eq!(call_back(&json!({}))?, json!({"ok": true, "next_wake": false}));
     }
     append(&api, "jobs/1");
-    let answer = api.call(&report(&id, "/callback", &second, &all_done(&second))).expect(200);
-    assert_eq!(answer, json!({"ok": true, "next_wake": true}));
+    assert_eq!(call_back(&all_done(&second))?, json!({"ok": true, "next_wake": true}));
     let (_, third) = webhook.next();
     assert_eq!(third["generation"], 3);
     assert_eq!(third["streams"][0]["acked_offset"], second["streams"][0]["tail_offset"]);
+    Some(())
 }
 
 #[test]

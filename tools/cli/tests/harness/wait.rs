@@ -51,6 +51,14 @@ pub(crate) fn once_within(limit: Duration, what: &str, mut attempt: impl FnMut()
     });
 }
 
+/// Runs an attempt that must act before a timer of the server runs out. An attempt that has
+/// measured its own delay returns `None`, and the next one gets a timer that is twice as long.
+#[track_caller]
+pub(crate) fn beat_timer<T>(first: Duration, mut attempt: impl FnMut(Duration) -> Option<T>) -> T {
+    let outcome = [1, 2, 4, 8].into_iter().find_map(|factor| attempt(factor * first));
+    outcome.expect("the machine is too slow even for the longest timer")
+}
+
 /// Checks that a condition keeps holding, where the server has no event to wait for. A slow machine
 /// may hide a fault from this check, but never makes it fail.
 #[track_caller]

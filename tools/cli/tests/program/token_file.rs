@@ -1,18 +1,20 @@
 //! Commands read their token from a file for each request, and so outlive a short token.
 
+use std::cell::Cell;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::harness::http::Request;
 use crate::harness::server::{Server, starcite};
 use crate::harness::tokens::{OWN_TOKENS, backend_token, list_status, with};
-use crate::harness::wait::until;
+use crate::harness::wait::{beat_timer, until};
 use crate::harness::{SHORT_TIMER, TIMEOUT};
 
 fn command(server: &Server, file: &Path, words: &[&str]) -> Command {
@@ -58,10 +60,21 @@ fn lines_of(child: &mut Child) -> impl FnMut() -> Option<Value> + use<> {
 
 #[test]
 fn uploads_and_tails_continue_with_the_next_token() {
+    beat_timer(SHORT_TIMER, continue_after_tokens_of);
+}
+
+fn kill_all(children: &mut [Child]) {
+    children.iter_mut().for_each(|child| drop(child.kill().and_then(|()| child.wait())));
+}
+
+/// Returns `None` if the test has replaced a token too late.
+fn continue_after_tokens_of(lifetime: Duration) -> Option<()> {
     let server = Server::start_with(&OWN_TOKENS);
     let (backend, file) = (backend_token(&server, "app"), server.directory().join("token"));
     let call = |request| server.api().call(&with(&backend, request));
+    let (renewed_at, is_late) = (Cell::new(None::<Instant>), Cell::new(false));
     let renew = |seconds: u64| {
+        let previous = renewed_at.replace(Some(Instant::now()));
         let grant = json!({
             "principal": {"tenant_id": "acme", "type": "user", "id": "ann"},
             "scopes": ["session:read", "session:append"],
@@ -70,6 +83,9 @@ fn uploads_and_tails_continue_with_the_next_token() {
         let issued = call(Request::post("/v1/auth/issue").json(&grant)).expect(200);
         let token = issued["token"].as_str().unwrap().to_owned();
         fs::write(&file, &token).unwrap();
+        // A command needs the other half to use a token that it has read.
+        is_late
+            .update(|was_late| was_late || previous.is_some_and(|it| it.elapsed() > lifetime / 2));
         token
     };
     let payloads = |id: &str| {
@@ -78,7 +94,7 @@ fn uploads_and_tails_continue_with_the_next_token() {
     };
     // Each token is replaced long before it expires, however slow the commands are.
     let renew_until = |what: &str, is_so: &dyn Fn() -> bool| {
-        until(what, || !renew(SHORT_TIMER.as_secs()).is_empty() && is_so());
+        until(what, || !renew(lifetime.as_secs()).is_empty() && (is_late.get() || is_so()));
     };
     let spawn = |words: &[&str]| {
         let mut command = command(&server, &file, words);
@@ -88,7 +104,7 @@ fn uploads_and_tails_continue_with_the_next_token() {
         call(Request::post("/v1/sessions").json(&json!({"id": id}))).expect(201);
     }
 
-    renew(SHORT_TIMER.as_secs());
+    renew(lifetime.as_secs());
     let mut writers = [
         spawn(&["run", "run", "--type", "step", "--", "cat"]),
         spawn(&["append", "piped", "-", "--type", "step"]),
@@ -106,13 +122,21 @@ fn uploads_and_tails_continue_with_the_next_token() {
         spawn(&["tail", "piped", "--limit", "2"]),
     ];
     let mut printed = tails.each_mut().map(lines_of);
-    thread::scope(|scope| {
+    let (newest, first) = thread::scope(|scope| {
         let first = scope.spawn(|| printed.each_mut().map(|next| next()));
         renew_until("the tails are open", &|| first.is_finished());
-        assert!(first.join().unwrap().iter().all(Option::is_some));
+        let newest = renew(lifetime.as_secs());
+        renew(600);
+        if is_late.get() {
+            kill_all(&mut tails);
+        }
+        (newest, first.join().unwrap())
     });
-    let newest = renew(SHORT_TIMER.as_secs());
-    renew(600);
+    if is_late.get() {
+        kill_all(&mut writers);
+        return None;
+    }
+    assert!(first.iter().all(Option::is_some));
     until("all short tokens have expired", || list_status(&server, &newest) == 401);
 
     write(&steps[1]);
@@ -124,4 +148,5 @@ fn uploads_and_tails_continue_with_the_next_token() {
         assert!(child.wait().unwrap().success());
     }
     assert_eq!([payloads("run"), payloads("piped")], [steps.clone(), steps]);
+    Some(())
 }

@@ -1,23 +1,31 @@
 //! Sessions that expire.
 
+use std::time::Instant;
+
 use serde_json::json;
 
 use crate::harness::SHORT_TIMER;
 use crate::harness::server::Server;
 use crate::harness::session::{loose, unique};
-use crate::harness::wait::until;
+use crate::harness::wait::{beat_timer, until};
+use crate::harness::ws::Tail;
 
 #[test]
 fn a_session_ends_when_its_time_is_over() {
     let server = Server::shared();
     let api = server.api();
-    let id = unique("expiring");
-    let session = json!({"id": id, "ttl_seconds": SHORT_TIMER.as_secs()});
-    let row = api.post("/v1/sessions", &session).expect(201);
-    assert!(row["expires_at"].as_str() > row["created_at"].as_str(), "{row}");
-    let later = api.append(&id, &loose("x")).expect(201);
-    assert_eq!(later["seq"], 1);
-    let mut tail = api.tail(&id, "cursor=1");
+    let (id, mut tail) = beat_timer(SHORT_TIMER, |ttl| {
+        let (id, began) = (unique("expiring"), Instant::now());
+        let session = json!({"id": id, "ttl_seconds": ttl.as_secs()});
+        let row = api.post("/v1/sessions", &session).expect(201);
+        assert!(row["expires_at"].as_str() > row["created_at"].as_str(), "{row}");
+        let later = api.append(&id, &loose("x"));
+        let tail = Tail::open(api.address(), &id, "cursor=1");
+        (began.elapsed() < ttl / 2).then(|| {
+            assert_eq!(later.expect(201)["seq"], 1);
+            (id, tail.expect("the tail opens"))
+        })
+    });
     assert_eq!(tail.closed(), (4004, "session_deleted".to_owned()));
     let row = format!("/v1/sessions/{id}");
     until("every node says so", || (0..3).all(|_| api.get(&row).status == 404));

@@ -8,7 +8,7 @@ use crate::harness::archive::{CRAMPED, fill, marker, prolong_next_claim};
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::http::Request;
-use crate::harness::operator::{ask, left, metric, run};
+use crate::harness::operator::{ask, await_healthy, left, metric, run};
 use crate::harness::server::Server;
 use crate::harness::session::loose;
 use crate::harness::wait::until;
@@ -98,7 +98,7 @@ fn a_running_owner_keeps_its_archive_until_it_is_taken_over() {
     archive.restore(&new, &["--take-over"]).says(0, "attached=1");
     assert_eq!(seen(&new, "s"), seen(&old, "s"));
     await_ownership(&old, "rejected");
-    until("the new owner is healthy", || run(&new, &["status"]).0 == 0);
+    await_healthy(&new);
 }
 
 /// A named session costs no request for the others, and a repetition reads no long session again.
