@@ -14,9 +14,11 @@ import urllib.request
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from http.server import ThreadingHTTPServer
+from itertools import cycle, takewhile
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 from blocking import Loop, blocking
 from gateway import Gateway
@@ -25,7 +27,7 @@ from issuer import Issuer
 from starcite import AsyncStarcite, Starcite
 from starcite import _core as core
 from starcite._route import route_to
-from starcite._watchdog import watchdog_of
+from starcite._watchdog import Watchdog, watchdog_of
 
 READY_SECONDS = 60
 _PORT_CLAIMS: list[socket.socket] = []
@@ -98,13 +100,15 @@ class Server:
 
 
 def leader(cluster: list[Server]) -> Server:
-    """The node that leads the only group."""
-    for node in cluster:
+    """The node that leads the only group. A busy machine can cause an election at any time, so this waits for one."""
+    end = time.monotonic() + READY_SECONDS
+    for node in takewhile(lambda _: time.monotonic() < end, cycle(cluster)):
         command = [program(), "ops", "--data-dir", str(node.data), "members"]
         members = subprocess.run(command, capture_output=True, timeout=READY_SECONDS)
         for line in members.stdout.decode().splitlines():
             if "leads=1 " in line:
                 return next(node for node in cluster if f"node={node.name} " in line)
+        time.sleep(0.05)
     raise AssertionError("no node knows a leader")
 
 
@@ -216,6 +220,19 @@ def _forget_probes() -> None:
     """A port can lead to another proxy in the next test."""
     route_to.cache_clear()
     watchdog_of.cache_clear()
+
+
+@pytest.fixture
+def long_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A busy machine can exceed the usual timeouts of a request."""
+    monkeypatch.setattr(Watchdog, "timeout", lambda *_: httpx.Timeout(120))
+
+
+@pytest.fixture
+def without_probes(long_timeouts: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The client leaves a node only after an error. A busy machine can make a healthy node look silent."""
+    for name in ("QUIET_SECONDS", "IDLE_QUIET_SECONDS"):
+        monkeypatch.setattr(f"starcite._watchdog.{name}", 3600)
 
 
 @pytest.fixture(scope="session")

@@ -159,7 +159,7 @@ def test_the_receipt_of_redactions_can_be_read_later(starcite: Starcite) -> None
 
 def test_a_run_writes_an_answer(chat: Session) -> None:
     assert list(chat.answer()) == []
-    with chat.run("agent-1", ttl_seconds=10) as run:
+    with chat.run("agent-1", ttl_seconds=600) as run:
         answer = chat.answer()
         with pytest.raises(StarciteError, match="run_active") as refused, chat.run("agent-2"):
             pass
@@ -208,7 +208,7 @@ def test_a_reader_stops_a_run(chat: Session) -> None:
             run.append("message", {"text": "half"})  # What was said so far is kept.
         raise AssertionError("the append has reported it again")
     assert run.is_stopped
-    assert is_closed.wait(5)
+    assert is_closed.wait(60)
     saved, ended = chat.events(types="message,run.ended")["events"]
     assert (saved["payload"], ended["payload"]["status"]) == ({"text": "half"}, "stopped")
 

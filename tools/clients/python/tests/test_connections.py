@@ -247,12 +247,12 @@ def test_an_append_is_one_write_and_reuses_a_thread(shared_server: Server, monke
     wait_for(lambda: not thread.is_alive())
 
 
-def test_httpx_serves_if_the_parser_does_not_load(server: Server) -> None:
+def test_httpx_serves_if_the_parser_does_not_load(shared_server: Server) -> None:
     program = f"""
 import sys
 sys.modules["httptools"] = None
 from starcite import Starcite
-with Starcite({server.url!r}) as client:
+with Starcite({shared_server.url!r}) as client:
     assert client.create().append("message", {{}})["seq"] == 1
 """
     subprocess.run([sys.executable, "-c", program], check=True, cwd=Path(__file__).parent.parent)

@@ -173,11 +173,22 @@ def test_a_silent_connection_is_given_up(connect: Connect, network: Network, mon
     assert next(events)["seq"] == 2
 
 
-def test_a_server_that_stays_away_is_an_error_in_time(connect: Connect, network: Network) -> None:
+def test_a_server_that_stays_away_is_an_error_in_time(
+    connect: Connect, network: Network, monkeypatch: pytest.MonkeyPatch
+) -> None:
     chat = connect(network.url, retry_seconds=0.2).create()
     network.close()
-    began = time.monotonic()
+    pauses, pause = list[float](), _core.Tries.pause
+
+    def record(tries: _core.Tries, error: StarciteError, urls: int) -> float:
+        seconds = pause(tries, error, urls)
+        if chat.id in error.request:
+            pauses.append(seconds)
+        return seconds
+
+    monkeypatch.setattr(_core.Tries, "pause", record)
     for call in (chat.get, lambda: chat.append("message", {}), lambda: next(chat.follow())):
         with pytest.raises(StarciteError, match="connection_lost"):
             call()
-    assert time.monotonic() - began < 5
+        assert 0 < sum(pauses) <= 0.2
+        pauses.clear()

@@ -57,7 +57,7 @@ def test_a_worker_that_leaves_gets_its_last_change_again(starcite: Starcite, mon
 
 def test_a_feed_reports_a_redaction(starcite: Starcite) -> None:
     chat = chat_of(starcite, 2)
-    feed = starcite.feed(chat.id, pattern=chat.id, types="note")
+    feed = starcite.feed(chat.id, pattern=chat.id, types="note", lease_seconds=600)
     assert brief(next(feed)) == "First"
     chat.redact(1, 2)
     change = next(feed)

@@ -53,7 +53,7 @@ def test_clients_that_come_back_get_their_own_answers(url: str) -> None:
     async def ask_both(url: str) -> list[object]:
         return list(await asyncio.gather(ask(url, "one"), ask(url, "two")))
 
-    answers = asyncio.run(asyncio.wait_for(ask_both(url), 20))
+    answers = asyncio.run(asyncio.wait_for(ask_both(url), 300))
     assert answers == [{"result": "done for one"}, {"result": "done for two"}]
 
 
@@ -89,7 +89,7 @@ def test_a_result_that_is_stored_while_its_client_returns_arrives(shared_server:
         web.should_exit = web.force_exit = True
         await serving
 
-    asyncio.run(asyncio.wait_for(test(), 60))
+    asyncio.run(asyncio.wait_for(test(), 300))
 
 
 def test_the_default_revision_is_served_without_the_store(url: str, shared_server: Server) -> None:

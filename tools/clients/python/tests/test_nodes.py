@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import signal
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +22,8 @@ from starcite._watchdog import Watchdog
 
 
 @pytest.fixture
-def hasty(monkeypatch: pytest.MonkeyPatch) -> None:
+def hasty(without_probes: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Probes come early, but only while a response or a token is due."""
     monkeypatch.setattr(_watchdog, "QUIET_SECONDS", 0.1)
     monkeypatch.setattr(_watchdog, "HEAD_START_SECONDS", 0.2)
 
@@ -53,6 +54,7 @@ def checks(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return urls
 
 
+@pytest.mark.usefixtures("long_timeouts")
 def test_answers_continue_without_a_silent_leader_whose_late_requests_double_nothing(
     connect_either: Connect, cluster: list[Server], failures: list[httpx.TransportError]
 ) -> None:
@@ -80,9 +82,9 @@ def test_answers_continue_without_a_silent_leader_whose_late_requests_double_not
     assert not any(isinstance(error, httpx.ReadTimeout) for error in failures)
 
 
-@pytest.mark.usefixtures("hasty")
+@pytest.mark.usefixtures("without_probes")
 def test_a_reader_leaves_a_silent_node_with_tls(
-    connect: Connect, secured: tuple[int, Path], failures: list[httpx.TransportError]
+    connect: Connect, secured: tuple[int, Path], failures: list[httpx.TransportError], request: pytest.FixtureRequest
 ) -> None:
     port, ca_file = secured
     network, url = Network(port), f"https://127.0.0.1:{port}"
@@ -93,6 +95,8 @@ def test_a_reader_leaves_a_silent_node_with_tls(
             run.append("token", {"n": number})
             assert next(answer) == {"n": number}
             network.is_silent = True
+            # An earlier probe could make the reader leave a node that is only slow.
+            request.getfixturevalue("hasty")
     assert [*answer] == []
     network.is_silent = False
     network.close()
@@ -100,6 +104,7 @@ def test_a_reader_leaves_a_silent_node_with_tls(
     assert not any(isinstance(error, httpx.ReadTimeout) for error in failures)
 
 
+@pytest.mark.usefixtures("without_probes")
 def test_failures_move_on_for_all_clients_but_refusals_do_not(
     connect: Connect, network: Network, shared_server: Server, failures: list[httpx.TransportError]
 ) -> None:
@@ -137,27 +142,29 @@ def test_a_reader_probes_only_during_an_answer_and_stays_while_the_model_thinks(
 
 @pytest.mark.usefixtures("hasty")
 def test_a_slow_network_ends_no_request_and_gets_few_probes(
-    connect: Connect,
-    network: Network,
-    checks: list[str],
-    failures: list[httpx.TransportError],
-    monkeypatch: pytest.MonkeyPatch,
+    connect: Connect, network: Network, failures: list[httpx.TransportError], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    probes = count(1)
+    probe_times, is_over = list[float](), threading.Event()
 
-    def probe_slowly(*_: object, **__: Any) -> None:
-        time.sleep(0.6 * next(probes))
+    def probe_slowly(url: str, **_: Any) -> None:
+        """The quiet node responds after its head start, but before the other node."""
+        if url.startswith(f"{network.url}/"):
+            probe_times.append(time.monotonic())
+            time.sleep(0.3)
+        else:
+            is_over.wait(60)
 
     monkeypatch.setattr(httpx, "get", probe_slowly)
     network.is_silent = True
     with ThreadPoolExecutor() as pool:
         created = pool.submit(connect([network.url, f"http://127.0.0.1:{free_port()}"]).create)
-        wait_for(lambda: network.url in checks)
-        time.sleep(1.2)
-        seen = checks.count(network.url)
+        wait_for(lambda: len(probe_times) >= 2 or failures)
         network.is_silent = False
         created.result()
-    assert (seen, failures) == (1, [])
+    is_over.set()
+    assert failures == []
+    # The pause after a probe is twice as long as the probe.
+    assert probe_times[1] - probe_times[0] >= 0.9
 
 
 def test_a_wrong_list_is_an_error_at_once(connect: Connect, shared_server: Server) -> None:

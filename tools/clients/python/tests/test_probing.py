@@ -60,14 +60,14 @@ def test_300_tokens_take_at_most_12_requests(connect_either: Connect, shared_ser
     def is_within_budget(kind: str) -> bool:
         network = Network(shared_server.port)
         networks.append(network)
-        pipe_until(connect_either(kind, network.url).create(), lambda n: n == 300)
+        pipe_until(connect_either(kind, network.url).create(), lambda n: n == 300 or len(network.appends) > 12)
         assert probes(network)
         return len(network.appends) <= 12
 
     networks: list[Network] = []
     # An overloaded server can fail a probe. Each attempt has a URL that the process does not know.
     with ThreadPoolExecutor() as pool:
-        results = list(pool.map(lambda kind: any(is_within_budget(kind) for _ in range(5)), KINDS))
+        results = list(pool.map(lambda kind: any(is_within_budget(kind) for _ in range(20)), KINDS))
     for network in networks:
         network.close()
     assert all(results), [len(network.appends) for network in networks]

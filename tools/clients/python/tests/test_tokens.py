@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 from issuer import token
@@ -12,13 +13,15 @@ from starcite import Starcite, StarciteError
 
 
 def test_a_new_token_is_asked_for_when_one_has_expired(connect_either: Callable[..., Starcite], token_url: str) -> None:
-    asked = []
+    asked: list[str] = []
 
-    def ask() -> str:
-        asked.append(1)
-        return token(2)
+    def ask(kind: str) -> str:
+        # A request fails if its new token has expired too, so only the first is short.
+        seconds = 600 if kind in asked else 2
+        asked.append(kind)
+        return token(seconds)
 
-    chats = [connect_either(kind, token_url, ask).create() for kind in ("sync", "async")]
+    chats = [connect_either(kind, token_url, partial(ask, kind)).create() for kind in ("sync", "async")]
     followed = [chat.follow() for chat in chats]
     for chat, events in zip(chats, followed, strict=True):
         chat.append("message", {"n": 1})

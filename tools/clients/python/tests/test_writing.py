@@ -90,6 +90,7 @@ def test_a_proxys_timeout_is_retried_where_that_is_safe(connect: Connect, gatewa
     assert chat.get()["last_seq"] == 2
 
 
+@pytest.mark.usefixtures("without_probes")
 @pytest.mark.parametrize("status", [408, 499, 502])
 def test_a_proxys_timeout_moves_on_to_the_next_url(
     connect: Connect, gateway: Gateway, shared_server: Server, status: int
