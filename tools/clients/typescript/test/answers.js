@@ -2,6 +2,18 @@
 import assert from "node:assert/strict"
 import { setTimeout as pause } from "node:timers/promises"
 
+/**
+ * How much longer the second and the third probe pause. A busy server can read a whole probe at
+ * once, and the client gives up uploads after three such probes.
+ */
+const PROBE_DELAYS_MS = [0, 2000, 10_000]
+
+function withLateEnd(body, ms) {
+  let lines = 0
+  const transform = async (line, out) => out.enqueue(lines++ ? await pause(ms, line) : line)
+  return body.pipeThrough(new TransformStream({ transform }))
+}
+
 /** A `fetch` of which no client knows anything yet. `appends` has the kind of each append request. */
 export function recorder(send = fetch) {
   const appends = []
@@ -10,13 +22,15 @@ export function recorder(send = fetch) {
     if (!url.includes("run=")) return "probe"
     return typeof body === "string" ? "whole" : "upload"
   }
+  const count = kind => appends.filter(other => other === kind).length
   return {
     appends,
-    count: kind => appends.filter(other => other === kind).length,
+    count,
     fetch(url, init) {
       const kind = url.includes("/append") ? kindOf(url, init) : undefined
+      const delayMs = kind === "probe" && PROBE_DELAYS_MS[count("probe")]
       if (kind) appends.push(kind)
-      return send(url, init, kind)
+      return send(url, delayMs ? { ...init, body: withLateEnd(init.body, delayMs) } : init, kind)
     },
   }
 }

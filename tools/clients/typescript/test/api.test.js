@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { Starcite, StarciteError } from "../starcite.js"
-import { numbers, serve, take, texts } from "./server.js"
+import { numbers, opened, serve, take, texts } from "./server.js"
 
 const server = await serve({ after })
 await server.ready()
@@ -190,11 +190,11 @@ test("pages in both directions", async () => {
 test("followers get what is there and what comes, until the session is closed", async () => {
   const chat = await starcite.create()
   await Promise.all(["a", "b", "c"].map(text => chat.append("message", { text })))
-  const following = take(chat.follow({ last: 2 }))
+  const following = await opened(chat.follow({ last: 2 }))
   const joined = take(chat.follow({ join: "text", cursor: 1 }), 1)
   assert.deepEqual(texts(await joined), ["bc"])
   await chat.append("message", { text: "d" }, { close: true })
-  assert.deepEqual(texts(await following), ["b", "c", "d"])
+  assert.deepEqual(texts(await following.all), ["b", "c", "d"])
   // It is over for those who come later, too.
   assert.deepEqual(texts(await take(chat.follow({ cursor: 3 }))), ["d"])
   assert.deepEqual(await take(chat.follow({ cursor: 4 })), [])
@@ -206,8 +206,8 @@ test("a follower of a deleted session, and one that is ahead of it", async () =>
     assert.deepEqual([error.code, error.details.next_cursor], ["resume_invalidated", 0])
     return /last_seq/.test(error.message)
   })
-  const refused = assert.rejects(take(chat.follow()), { code: "session_deleted" })
   await chat.append("message")
+  const refused = assert.rejects((await opened(chat.follow())).all, { code: "session_deleted" })
   await chat.delete()
   await refused
   await assert.rejects(take(chat.follow()), { code: "session_not_found" })

@@ -3,7 +3,7 @@ import assert from "node:assert/strict"
 import { after, describe, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
 import { Starcite } from "../starcite.js"
-import { network, numbers, serve, take, texts } from "./server.js"
+import { network, numbers, opened, serve, take, texts } from "./server.js"
 
 const server = await serve({ after })
 await server.ready()
@@ -213,7 +213,7 @@ describe("faults", { concurrency: true }, () => {
   test("a server that is killed, and one that is restarted, while it is written to and read from", async context => {
     const fragile = await serve(context)
     await fragile.ready()
-    const starcite = new Starcite(fragile.url)
+    const starcite = new Starcite(fragile.url, { retryMs: 120_000 })
     const chat = await starcite.create()
     const tokens = numbers(300).map(n => `${n} `)
     // Overlapping restarts would start two servers.
@@ -221,8 +221,10 @@ describe("faults", { concurrency: true }, () => {
     const restart = signal => {
       restarts = restarts.then(() => fragile.kill(signal)).then(fragile.start)
     }
-    const source = async function* () {
+    const source = async function* (answer) {
       for (const [n, token] of tokens.entries()) {
+        // A reader that had to retry its first request could come after the end of the run.
+        if (n === 1) await answer
         // In the middle of requests, and with more parts to come.
         if (n === 100) restart("SIGKILL")
         if (n === 200) restart("SIGTERM")
@@ -234,8 +236,8 @@ describe("faults", { concurrency: true }, () => {
     assert.equal((await changes.next()).value.kind, "open")
     const reading = take(chat.follow({ types: ["token"] }), 300)
     const running = chat.run(async run => {
-      const answer = take(chat.answer())
-      const whole = await run.pipe(source())
+      const answer = opened(chat.answer())
+      const whole = await run.pipe(source(answer))
       await run.append("message", { text: whole })
       return [whole, answer]
     })
@@ -250,7 +252,9 @@ describe("faults", { concurrency: true }, () => {
     assert.equal(whole, tokens.join(""))
     assert.deepEqual(texts(await reading), tokens)
     assert.deepEqual(
-      await answer,
+      await (
+        await answer
+      ).all,
       [...tokens, whole].map(text => ({ text })),
     )
     const { events } = await chat.events({ types: ["note"], limit: 1000 })

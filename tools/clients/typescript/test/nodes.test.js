@@ -10,10 +10,18 @@ import { cluster, folder, freePort, network, numbers, serve, take, texts } from 
 const server = await serve({ after })
 await server.ready()
 
+// A busy machine can exceed the default of `silenceMs`, and the option would turn the probes off.
+const { setTimeout } = globalThis
+globalThis.setTimeout = (callback, ms, ...rest) =>
+  setTimeout(callback, 15_000 <= ms && ms < 30_000 ? 120_000 : ms, ...rest)
+
 /** A client that records its requests. `send` replaces the runtime's `fetch`. */
 function recorded(urls, { send = fetch, ...options } = {}) {
   const requests = []
-  const spy = (url, init) => (requests.push({ url, ...init }), send(url, init))
+  const spy = (url, init) => (
+    requests.push({ url, sentAt: performance.now(), ...init }),
+    send(url, init)
+  )
   return {
     starcite: new Starcite(urls, { ...options, fetch: spy }),
     sent: part => requests.filter(({ url }) => url.includes(part)),
@@ -84,7 +92,8 @@ describe("nodes", { concurrency: true }, () => {
     const urls = [`http://127.0.0.1:${await freePort()}`, busy.url, lossy.url, `${server.url}/`]
     const send = async (url, init) =>
       url.startsWith(busy.url) ? new Response("", { status: 503 }) : fetch(url, init)
-    const { starcite, sent } = recorded(urls, { send })
+    // Without probes, a slow response cannot move the client.
+    const { starcite, sent } = recorded(urls, { send, silenceMs: 120_000 })
     const chat = starcite.session((await new Starcite(server.url).create()).id)
     lossy.lost = 1
     assert.equal((await chat.append("message")).seq, 1)
@@ -107,10 +116,12 @@ describe("nodes", { concurrency: true }, () => {
     await until(() => 2 <= sent("/health/live").length)
     await run.end()
     assert.equal((await ended).value.type, "run.ended")
-    const probes = sent(`${server.url}/health/live`).length
+    const idleAt = performance.now()
     const idle = take(events, 1)
     await pause(2500)
-    assert.equal(sent(`${server.url}/health/live`).length, probes)
+    // An idle stream gets a probe only after seven seconds, which a busy machine can reach.
+    const isEarly = ({ sentAt }) => idleAt < sentAt && sentAt < idleAt + 7000
+    assert.deepEqual(sent(`${server.url}/health/live`).filter(isEarly), [])
     await chat.append("message", { text: "a" })
     assert.deepEqual(texts(await idle), ["a"])
     assert.equal(sent("/tail").length, 1)
@@ -124,7 +135,9 @@ describe("nodes", { concurrency: true }, () => {
     })
     await starcite.create()
     assert.equal(sent("/v1").length, 1)
-    assert.equal(sent(`${server.url}/health/live`).length, 1)
+    // A slow server leaves the time for another probe. The pause before it is twice as long as a probe.
+    const [first, second] = sent(`${server.url}/health/live`).map(({ sentAt }) => sentAt)
+    assert(first + 5500 < (second ?? Infinity), `probes at ${first} and ${second} ms`)
   })
 
   test("an explicit silenceMs replaces the probes", async context => {

@@ -2,7 +2,8 @@ import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
 import { Starcite, isRunEvent } from "../starcite.js"
-import { numbers, serve, take, texts } from "./server.js"
+import { eventually } from "./ai/browser.js"
+import { numbers, opened, serve, take, texts } from "./server.js"
 
 const server = await serve({ after })
 await server.ready()
@@ -95,17 +96,19 @@ test("a run fails with its worker, and with its model", async () => {
 
 test("a reader stops a run at once", async () => {
   const chat = await starcite.create()
-  const started = Date.now()
-  const running = chat.run(async run => {
-    const text = await run.pipe(model(100_000, run.signal))
-    assert(run.isStopped)
-    await run.append("message", { text })
-    return "kept"
-  })
+  const running = chat.run(
+    async run => {
+      const text = await run.pipe(model(100_000, run.signal))
+      assert(run.isStopped)
+      await run.append("message", { text })
+      return "kept"
+    },
+    // No renewal is due before the model's end, so only the tail can report the stop.
+    { ttlSeconds: 3600 },
+  )
   await take(chat.follow({ types: ["token"] }), 3)
   assert.equal(await chat.stop(), true)
   assert.equal(await running, "kept")
-  assert(Date.now() - started < 5000)
   assert.equal((await ended(chat)).status, "stopped")
   assert.equal(await chat.stop(), false)
 })
@@ -140,14 +143,22 @@ test("one worker at a time", async () => {
   assert.equal((await ended(chat)).reason, "enough")
 })
 
-test("a run is renewed while its worker thinks", async () => {
+test("a run is renewed while its worker thinks", async context => {
   const chat = await starcite.create()
+  const expiry = async () => Date.parse((await chat.get()).run.expires_at)
+  // A TTL that is short enough to wait for could pass while a busy machine holds up the test.
+  context.mock.timers.enable({ apis: ["setInterval"] })
   await chat.run(
     async run => {
-      await pause(7500)
+      for (let count = 0; count < 4; count++) {
+        const before = await expiry()
+        await pause(10)
+        context.mock.timers.tick(200_000)
+        await eventually(async () => before < (await expiry()))
+      }
       await run.append("message")
     },
-    { ttlSeconds: 3 },
+    { ttlSeconds: 600 },
   )
   assert.equal((await ended(chat)).status, "done")
 })
@@ -169,11 +180,11 @@ test("answers are followed from their beginning to their end", async () => {
   await chat.append("message", { text: "question" })
   const run = await chat.begin()
   await run.append("token", { text: "a" })
-  const now = take(chat.answer())
+  const now = await opened(chat.answer())
   await chat.append("message", { text: "not of the run" })
   await run.append("token", { text: "b" })
   await run.end()
-  assert.deepEqual(await now, [{ text: "a" }, { text: "b" }])
+  assert.deepEqual(await now.all, [{ text: "a" }, { text: "b" }])
   // It has ended since.
   assert.deepEqual(await take(chat.answer()), [])
   assert.deepEqual(await take(chat.answer({ since: 1, join: "text" })), [

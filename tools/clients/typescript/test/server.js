@@ -53,7 +53,7 @@ export async function serve(test, { env = {}, binary = program } = {}) {
     for (let tries = 0; ; tries++) {
       const answer = await fetch(`${server.url}/health/ready`).catch(() => null)
       if (answer?.ok) return
-      if (server.process.exitCode !== null || 600 < tries) {
+      if (server.process.exitCode !== null || 2400 < tries) {
         throw new Error(`The server does not start:\n${server.log}`)
       }
       await pause(50)
@@ -163,6 +163,12 @@ export async function take(stream, count = Infinity) {
   if (count === 0) return taken
   for await (const next of stream) if (taken.push(next) === count) break
   return taken
+}
+
+/** Waits for a stream's first event, which shows that it is open. Returns a promise of all its events. */
+export async function opened(stream) {
+  const { value } = await stream.next()
+  return { all: take(stream).then(rest => [value, ...rest]) }
 }
 
 export const numbers = count => Array.from({ length: count }, (_, n) => n)

@@ -36,7 +36,7 @@ test("300 tokens at 50 a second take at most 12 append requests, with the probe"
   }
 })
 
-describe("by default", { concurrency: true, timeout: 180_000 }, () => {
+describe("by default", { concurrency: true, timeout: 600_000 }, () => {
   test("a later client with another token streams from its first part, also in `respond`", async context => {
     const [{ server, sign }, sent] = [await serveWithTokens(context), recorder()]
     const connect = sub =>

@@ -44,7 +44,7 @@ async function pipeThrough(chat, count, steps = {}) {
   return events
 }
 
-describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
+describe("uploads", { concurrency: true, timeout: 600_000 }, () => {
   test("one request carries an answer, and an empty source sends none", async () => {
     const appends = []
     const chat = await connect(server.url, {

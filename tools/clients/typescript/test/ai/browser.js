@@ -20,7 +20,7 @@ const FLAGS = [
   "--disable-renderer-backgrounding",
   "--disable-back-forward-cache",
 ]
-const TIMEOUT_MS = 60_000
+const TIMEOUT_MS = 120_000
 
 /** Waits until `read` returns the expected value. */
 export async function eventually(read, expected = true, describe = () => undefined) {

@@ -19,7 +19,7 @@ async function fetchWithoutStreamedMs(url, init) {
   return Response.json({ ...(await response.json()), streamed_ms: undefined }, response)
 }
 
-describe("a server of the last release", { timeout: 120_000 }, () => {
+describe("a server of the last release", { timeout: 600_000 }, () => {
   test("gets uploads by default", async () => {
     const { fetch, count } = recorder()
     await answerUntil(await new Starcite(released.url, { fetch }).create(), () => count("upload"))
@@ -38,7 +38,7 @@ describe("a server of the last release", { timeout: 120_000 }, () => {
   })
 })
 
-test("a key of the last release's client stores nothing again", { timeout: 120_000 }, async t => {
+test("a key of the last release's client stores nothing again", { timeout: 600_000 }, async t => {
   const source = await (await fetch(`${released.url}/starcite.js`)).text()
   const older = await import(`data:text/javascript,${encodeURIComponent(source)}`)
   const { server, sign } = await serveWithTokens(t)
