@@ -8,7 +8,7 @@ import { createResumableStreamStore } from "../src/stores/assistant-ui.js"
 import { createEventStore } from "../src/stores/mcp.js"
 import { createResumableStreamContext } from "../src/stores/resumable-stream.js"
 import { Starcite } from "../starcite.js"
-import { numbers, serve, take } from "./server.js"
+import { numbers, opened, serve, take } from "./server.js"
 
 const server = await serve({ after })
 await server.ready()
@@ -87,8 +87,9 @@ test("assistant-stream", async () => {
 
   // A producer that was overtaken.
   const { lease } = await store.acquireLease("taken")
-  const read = take(store.read("taken", "", new AbortController().signal))
+  const reading = opened(store.read("taken", "", new AbortController().signal))
   await store.append("taken", bytes([1]), lease)
+  const read = (await reading).all
   await store.delete("taken")
   assert.equal((await read).length, 1)
   assert.equal((await store.acquireLease("taken")).role, "producer")
@@ -164,6 +165,28 @@ test("the Model Context Protocol", async () => {
     await createEventStore(starcite, "two").replayEventsAfter(id, { send: assert.fail }),
     "",
   )
+})
+
+test("an MCP message is in a replay, or is stored after it", async () => {
+  const message = id => ({ jsonrpc: "2.0", id, result: {} })
+  const order = []
+  const store = id => events.storeEvent("a", message(id)).then(() => order.push(`stored ${id}`))
+  let late
+  // Each pause gives the other call the time to overtake, which it must not do.
+  async function lagging(url, init) {
+    if (init.body?.includes('"id":1,')) await pause(100)
+    const response = await fetch(url, init)
+    if (url.includes("/events")) await Promise.race([(late ??= store(2)), pause(100)])
+    return response
+  }
+  const events = createEventStore(new Starcite(server.url, { fetch: lagging }), "turns")
+  const first = await events.storeEvent("a", {})
+
+  const early = store(1)
+  await events.replayEventsAfter(first, { send: async (_, { id }) => order.push(`sent ${id}`) })
+  order.push("connected")
+  await Promise.all([early, late])
+  assert.deepEqual(order, ["stored 1", "sent 1", "connected", "stored 2"])
 })
 
 test("only the server and a fork end the stream of an adapter", async () => {

@@ -21,6 +21,10 @@ export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, ...
   const id = `mcp:${sessionId}`
   /** @type {Promise<{ session: Session, createdAt: string }> | undefined} */
   let opened
+  // The transport sends a message live only if its stream is connected when `storeEvent` returns, and connects the stream
+  // after a replay. A message that was stored during a replay would reach its client in neither way, so the two take turns.
+  /** @type {Set<Promise<string>>} */ const storing = new Set()
+  /** @type {Promise<unknown>} */ let replaying = Promise.resolve()
   /** @param {string} streamId */
   const typeOf = streamId => `mcp.${encodeURIComponent(streamId)}`
   const open = async () => {
@@ -48,12 +52,14 @@ export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, ...
         const { session, createdAt } = await (opened ??= open())
         return idOf((await session.append(typeOf(streamId), message)).seq, streamId, createdAt)
       }
-      return store().catch(error => {
+      const stored = replaying.then(store).catch(error => {
         opened = undefined
         // It may have expired since the last message.
         if (error.code !== "session_not_found") throw error
         return store()
       })
+      storing.add(stored)
+      return stored.finally(() => storing.delete(stored))
     },
 
     /** @param {string} eventId */
@@ -70,19 +76,23 @@ export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, ...
       if (!last) return ""
       const session = starcite.session(id)
       await ownership.check(session, sessionId)
-      for (let cursor = /** @type {number | null} */ (last.seq); cursor !== null;) {
-        const page = await session.events({
-          cursor,
-          types: [typeOf(last.stream)],
-          createdAt: last.createdAt,
-        })
-        last.createdAt = page.created_at
-        for (const { seq, payload } of page.events) {
-          // A stream begins with an empty message, which only has an id.
-          if ("jsonrpc" in payload) await send(idOf(seq, last.stream, page.created_at), payload)
+      const replayed = Promise.allSettled([replaying, ...storing]).then(async () => {
+        for (let cursor = /** @type {number | null} */ (last.seq); cursor !== null;) {
+          const page = await session.events({
+            cursor,
+            types: [typeOf(last.stream)],
+            createdAt: last.createdAt,
+          })
+          last.createdAt = page.created_at
+          for (const { seq, payload } of page.events) {
+            // A stream begins with an empty message, which only has an id.
+            if ("jsonrpc" in payload) await send(idOf(seq, last.stream, page.created_at), payload)
+          }
+          cursor = page.next_cursor
         }
-        cursor = page.next_cursor
-      }
+      })
+      replaying = replayed.catch(() => {})
+      await replayed
       return last.stream
     },
   }
