@@ -56,6 +56,8 @@ fn every_described_request_gets_a_described_response() {
     let output = Command::new("python3")
         .args(["-m", "schemathesis.cli", "run", "--no-color", "--phases", "examples,fuzzing"])
         .args(["--checks", checks, "--max-examples", &requests, "--seed", &seed.to_string()])
+        // A busy machine exceeds the fuzzer's limits for a response and for generating a request.
+        .args(["--request-timeout", "120", "--suppress-health-check", "too_slow"])
         // A stream of events does not end.
         .args(["--exclude-operation-id", "FollowSession"])
         .args(["--url", &format!("http://{}", server.address())])

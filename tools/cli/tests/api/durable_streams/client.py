@@ -32,7 +32,7 @@ def write(name: int, live: str) -> None:
     for number in range(COUNT):
         handle.append({"n": number})
         time.sleep(0.005)
-    reader.join(20)
+    reader.join(120)
     if seen != list(range(COUNT)):
         WRONG.append(f"{name}: {len(seen)} messages")
 

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer, request as forward } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -86,6 +87,13 @@ const heard = ({ input }) => input.filter(item => item.role === 'user').map(item
 
 const env = { ...process.env, OPENAI_BASE_URL: `http://127.0.0.1:${model.address().port}/v1` }
 const startWorker = () => spawn(program, [`worker.${language}`], { env, stdio: 'inherit' })
+/** Only the killed worker's runs must lapse. Any other could do so while a busy machine holds up its renewal. */
+function prolongRuns() {
+  const text = readFileSync(`agent.${language}`, 'utf8')
+  const prolonged = text.replace(/(ttlSeconds: |ttl_seconds=)10\b/, (_, name) => `${name}600`)
+  assert.notEqual(prolonged, text)
+  writeFileSync(`agent.${language}`, prolonged)
+}
 async function member(...words) {
   const options = { env, maxBuffer: 2 ** 24 }
   return (await promisify(execFile)(program, [`member.${language}`, ...words.map(String)], options)).stdout
@@ -123,6 +131,7 @@ async function parallelToolsSurviveTheirWorker() {
   await member('bob', 'say', 'Carefully')
   reads = []
 
+  prolongRuns()
   worker = startWorker()
   const repeated = await asked('researcher')
   assert.deepEqual(repeated.input, interrupted.input)

@@ -224,7 +224,8 @@ test("the production build works", async context => {
   const request = (user, path, options = {}) =>
     fetch(new URL(path, url), {
       ...options,
-      headers: { ...options.headers, cookie: `user=${user}` },
+      // A busy application could close an idle connection on which a request has just arrived.
+      headers: { ...options.headers, cookie: `user=${user}`, connection: "close" },
     })
   const html = async (user, path) =>
     (await (await request(user, path)).text()).replace(/<script.*?<\/script>/gs, "")

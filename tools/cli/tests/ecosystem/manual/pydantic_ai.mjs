@@ -11,7 +11,8 @@ import { POST } from './route.ts'
 const [url, agentPort] = process.argv.slice(2)
 const starcite = new Starcite(url)
 const uvicorn = ['-u', '-m', 'uvicorn', 'observed_agent:app', '--port', agentPort, '--no-access-log']
-const agent = spawn('python3', uvicorn, { stdio: ['ignore', 'pipe', 'inherit'] })
+// On a busy machine, the agent could close an idle connection that the route is about to use.
+const agent = spawn('python3', [...uvicorn, '--timeout-keep-alive', '600'], { stdio: ['ignore', 'pipe', 'inherit'] })
 process.on('exit', () => agent.kill('SIGKILL'))
 let printed = ''
 agent.stdout.on('data', data => (printed += data))

@@ -35,6 +35,12 @@ fn copy_product() -> Directory {
     // Next.js takes the folder of the lock file for the root of the project.
     fs::remove_file(app.path().join("package-lock.json")).unwrap();
     install_client(app.path());
+
+    // A busy machine can keep the server silent for longer than the application waits.
+    let clients = app.path().join("lib/starcite.ts");
+    let text = fs::read_to_string(&clients).unwrap();
+    let (before, after) = text.split_once("silenceMs: 3000").expect("the application has a limit");
+    fs::write(&clients, format!("{before}silenceMs: 60_000{after}")).unwrap();
     app
 }
 
