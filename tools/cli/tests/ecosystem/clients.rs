@@ -1,9 +1,10 @@
 //! The clients' own tests, linters and type checkers, as their developers run them.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use services::{conda_package, node_project, python_requirements};
+use services::{conda_package, lock, node_project, python_requirements};
 
 use crate::harness::browser::Browser;
 use crate::harness::directory::Directory;
@@ -38,8 +39,6 @@ fn check(folder: &Path, words: &[&str], packages: Option<&Path>) {
     command.env("TMPDIR", temporary.path());
     if let Some(packages) = packages {
         command.env("PYTHONPATH", packages);
-        // Most of mypy's time goes to the frameworks, which do not change between runs.
-        command.env("MYPY_CACHE_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("mypy"));
     }
     // The output is not collected, so that a test that is killed still shows how far it came.
     let status = command.status().expect("there are Node and Python");
@@ -92,10 +91,18 @@ fn check_python(commands: &[&[&str]]) {
     }
 }
 
+/// The folder of mypy's cache, and a lock for it. Most of mypy's time goes to the frameworks, which
+/// are the same for the client and the manual, and do not change between runs.
+pub(super) fn mypy_cache() -> (&'static str, File) {
+    (concat!(env!("CARGO_TARGET_TMPDIR"), "/mypy"), lock("mypy"))
+}
+
 #[test]
 #[ignore = "needs Python"]
 fn the_client_for_python_passes_its_linter_and_type_checker() {
-    check_python(&[&["ruff", "check", "."], &["ruff", "format", "--check", "."], &["mypy", "."]]);
+    let (cache, _lock) = mypy_cache();
+    let mypy = ["mypy", "--cache-dir", cache, "."];
+    check_python(&[&["ruff", "check", "."], &["ruff", "format", "--check", "."], &mypy]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use services::{node_packages, node_project, python_requirements};
 
 use super::recipes::backend_packages;
 use super::{provider_packages, source};
+use crate::ecosystem::clients::mypy_cache;
 use crate::harness::directory::Directory;
 use crate::harness::sources::sources;
 
@@ -14,6 +15,7 @@ use crate::harness::sources::sources;
 fn the_examples_pass_their_linters_and_type_checkers() {
     let folder = Directory::new();
     let tools = python_requirements(&sources("python").join("requirements-dev.txt"));
+    let (cache, _lock) = mypy_cache();
     let output = Command::new("sh")
         .arg(source("tests/ecosystem/manual/lint.sh"))
         .env("REPOSITORY", source("../.."))
@@ -21,6 +23,7 @@ fn the_examples_pass_their_linters_and_type_checkers() {
         .env("CLIENT_MODULES", node_project(&sources("typescript")))
         .env("LINTER_MODULES", node_packages(&["oxlint@1.101.0"]))
         .env("PYTHONPATH", std::env::join_paths([tools, backend_packages()]).unwrap())
+        .env("MYPY_CACHE_DIR", cache)
         .current_dir(folder.path())
         .output()
         .expect("there is a shell");
