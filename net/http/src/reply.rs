@@ -180,8 +180,11 @@ pub fn style(body: impl Into<Body>) -> Reply {
 }
 
 pub(crate) fn typed(status: StatusCode, content_type: HeaderValue, body: impl Into<Body>) -> Reply {
+    /// With the common headers, most responses exceed the map's first size.
+    const HEADERS: usize = 12;
     let mut reply = Response::new(body.into());
     *reply.status_mut() = status;
+    *reply.headers_mut() = HeaderMap::with_capacity(HEADERS);
     reply.headers_mut().insert(CONTENT_TYPE, content_type);
     reply
 }

@@ -140,11 +140,13 @@ fn write_receipt(out: &mut Vec<u8>, appended: &Appended) {
 pub fn events(page: &Page) -> VecDeque<Bytes> {
     /// Short events are copied into pieces of this size, which is quicker than a piece for each.
     const PIECE_BYTES: usize = 32 * 1024;
+    const START: &[u8] = b"{\"events\":[";
     const END_BYTES: usize = 128;
     let Page { events, last_seq, next_cursor, previous_cursor } = page;
     let mut pieces = VecDeque::new();
     let mut left = END_BYTES + events.iter().map(|event| event.json.len() + 1).sum::<usize>();
-    let mut joined = b"{\"events\":[".to_vec();
+    let mut joined = Vec::with_capacity(START.len() + left.min(PIECE_BYTES / 4));
+    joined.extend_from_slice(START);
     for (place, event) in events.iter().enumerate() {
         joined.extend((0 < place).then_some(b','));
         let is_shared = PIECE_BYTES / 4 < event.json.len();
@@ -159,10 +161,17 @@ pub fn events(page: &Page) -> VecDeque<Bytes> {
         }
         left -= event.json.len() + 1;
     }
-    let cursor = |seq: &Option<Seq>| seq.map_or_else(|| "null".to_owned(), |seq| seq.to_string());
-    let (next, previous) = (cursor(next_cursor), cursor(previous_cursor));
-    let cursors = format!("\"next_cursor\":{next},\"previous_cursor\":{previous}");
-    joined.extend_from_slice(format!("],{cursors},\"last_seq\":{last_seq}}}").as_bytes());
+
+    let mut digits = itoa::Buffer::new();
+    for (name, seq) in [
+        ("],\"next_cursor\":", *next_cursor),
+        (",\"previous_cursor\":", *previous_cursor),
+        (",\"last_seq\":", Some(*last_seq)),
+    ] {
+        joined.extend_from_slice(name.as_bytes());
+        joined.extend_from_slice(seq.map_or("null", |seq| digits.format(seq.0)).as_bytes());
+    }
+    joined.push(b'}');
     pieces.push_back(joined.into());
     pieces
 }

@@ -316,14 +316,11 @@ pub fn events(params: &dyn Lookup) -> Result<PageQuery, Problem> {
 
 /// Refuses a request that names more than one place to begin at, of those that its route knows.
 fn one_place(params: &dyn Lookup, places: &[&str]) -> Result<(), Problem> {
-    let named: Vec<String> = places
-        .iter()
-        .filter(|name| params.lookup(name).is_some())
-        .map(|name| format!("`{name}`"))
-        .collect();
-    if named.len() < 2 {
+    let named = || places.iter().filter(|name| params.lookup(name).is_some());
+    if named().count() < 2 {
         return Ok(());
     }
+    let named: Vec<String> = named().map(|name| format!("`{name}`")).collect();
     let cause = format!("{} exclude each other", named.join(" and "));
     Err(Problem::because(Code::InvalidParameter, cause))
 }
