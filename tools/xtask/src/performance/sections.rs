@@ -79,12 +79,12 @@ pub(crate) const LATENCY: Section = Section {
     loads: &[
         Load {
             command: "append --production 1 --rate $n --against-disk --seconds 4 --warmup 1",
-            values: &[1_000, 20_000, 40_000, 60_000],
+            values: &[1_000, 5_000, 10_000, 20_000],
             rows: &[("$n, one node", &[""])],
         },
         Load {
             command: "append --production 3 --rate $n --against-disk --seconds 4 --warmup 1",
-            values: &[1_000, 10_000, 20_000],
+            values: &[1_000, 3_000, 10_000],
             rows: &[("$n, three nodes", &[""])],
         },
     ],
