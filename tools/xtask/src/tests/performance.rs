@@ -70,5 +70,5 @@ fn the_page_shows_the_commands_and_rows_that_are_measured() {
 #[test]
 fn an_unknown_section_is_refused_before_any_build() {
     let error = performance::run(&crate::root().unwrap(), &["latencies"]).unwrap_err();
-    assert!(error.contains("no section `latencies`, only latency, appends"), "{error}");
+    assert!(error.contains("no section `latencies`, only latency, open-loop"), "{error}");
 }
