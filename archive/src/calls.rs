@@ -9,6 +9,8 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, LocalSet};
 
+use crate::blocking::THREADS_MAX;
+
 /// The receiving thread runs the future as a task.
 pub type Call<T> = Box<dyn FnOnce(Rc<T>) -> LocalBoxFuture<'static, ()> + Send>;
 
@@ -28,7 +30,8 @@ pub(crate) fn serve<T: 'static>(
     name: &str,
     create: impl FnOnce() -> Rc<T> + Send + 'static,
 ) -> io::Result<UnboundedSender<Call<T>>> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let runtime =
+        Builder::new_current_thread().max_blocking_threads(THREADS_MAX).enable_all().build()?;
     let (sender, mut calls) = unbounded_channel::<Call<T>>();
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         LocalSet::new().block_on(&runtime, async {

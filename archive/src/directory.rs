@@ -17,10 +17,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use listing::Listings;
+use objects::archiver::ARCHIVE_FAILING_AFTER;
 use objects::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use objects::formats::keys;
 use objects::store::{ArchiveError, ArchiveResult};
 
+use crate::blocking::call_file_system;
 use crate::retry::{self, random};
 
 /// Lock files. The hash of a name selects one of them.
@@ -66,8 +68,7 @@ impl Directory {
     ) -> ArchiveResult<T> {
         let (directory, path) = (self.clone(), self.root.join(key));
         let shown = path.clone();
-        let done = tokio::task::spawn_blocking(move || work(&directory, &path)).await;
-        let done = done.unwrap_or_else(|error| Err(io::Error::other(error)));
+        let done = call_file_system(ARCHIVE_FAILING_AFTER, move || work(&directory, &path)).await;
         done.map_err(|error| ArchiveError::Transient(format!("{}: {error}", shown.display())))
     }
 

@@ -8,6 +8,7 @@
 
 mod any_store;
 mod archiver;
+mod blocking;
 mod browse;
 pub mod calls;
 mod clock;

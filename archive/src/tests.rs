@@ -1,5 +1,6 @@
 //! Unit tests that need no archive.
 
+mod blocking;
 mod columns;
 mod directory;
 mod requests;

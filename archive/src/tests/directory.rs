@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::directory::Directory;
 
 fn runtime() -> Runtime {
-    Builder::new_current_thread().build().unwrap()
+    Builder::new_current_thread().enable_time().build().unwrap()
 }
 
 #[test]
