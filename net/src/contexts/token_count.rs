@@ -6,8 +6,10 @@
 mod files;
 #[cfg(test)]
 mod tests;
+mod vocabulary;
 
 use std::borrow::Cow;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -16,6 +18,8 @@ use model::config::Estimator;
 use runtime::rt;
 use sessions::events_page::Pacer;
 use tiktoken_rs::CoreBPE;
+
+use self::vocabulary::Vocabulary;
 
 /// How often a core checks whether an encoding's tables are loaded.
 const TABLES_POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -96,7 +100,7 @@ async fn characters(text: &str) -> u64 {
 struct Encoding {
     tables: fn() -> &'static CoreBPE,
     is_begun: AtomicBool,
-    is_there: AtomicBool,
+    vocabulary: OnceLock<Vocabulary>,
 }
 
 static O200K: Encoding = Encoding::new(tiktoken_rs::o200k_base_singleton);
@@ -104,23 +108,24 @@ static CL100K: Encoding = Encoding::new(tiktoken_rs::cl100k_base_singleton);
 
 impl Encoding {
     const fn new(tables: fn() -> &'static CoreBPE) -> Encoding {
-        let (is_begun, is_there) = (AtomicBool::new(false), AtomicBool::new(false));
-        Encoding { tables, is_begun, is_there }
+        Encoding { tables, is_begun: AtomicBool::new(false), vocabulary: OnceLock::new() }
     }
 
     async fn count(&'static self, text: &str) -> u64 {
-        while !self.is_there.load(Ordering::Acquire) {
+        let vocabulary = loop {
+            if let Some(vocabulary) = self.vocabulary.get() {
+                break vocabulary;
+            }
             self.begin();
             rt::sleep(TABLES_POLL_INTERVAL).await;
-        }
-        let tables = (self.tables)();
+        };
         let (mut tokens, mut encoded) = (0, 0);
         for piece in pieces(text) {
             if BYTES_PER_SLICE <= encoded {
                 rt::yield_now().await;
                 encoded = 0;
             }
-            tokens += tables.encode_ordinary(piece).len() as u64;
+            tokens += vocabulary.count(piece) as u64;
             encoded += piece.len();
         }
         tokens
@@ -131,8 +136,7 @@ impl Encoding {
             return;
         }
         let load = || {
-            (self.tables)();
-            self.is_there.store(true, Ordering::Release);
+            self.vocabulary.get_or_init(|| Vocabulary::new((self.tables)()));
         };
         let thread = std::thread::Builder::new().name("tokenizer".to_owned());
         let work = move || {

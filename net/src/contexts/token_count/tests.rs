@@ -1,6 +1,9 @@
-//! Tests which texts count as files, and what is left without them.
+//! Tests which texts count as files, and that a count of tokens is the encoder's.
+
+use histories::dice::Dice;
 
 use super::files::take_out;
+use super::vocabulary::Vocabulary;
 
 /// Checks what is left of a part, and how many files were in it.
 fn check(part: &str, rest: &str, files: u64) {
@@ -36,5 +39,20 @@ fn texts_are_none() {
     {
         let part = format!(r#"{{"text":"{text}","type":"x"}}"#);
         check(&part, &part, 0);
+    }
+}
+
+#[test]
+fn looked_up_words_leave_the_count_as_the_encoders() {
+    let words = " the| The| a| I| don| iPhone| HTTP| qzxv|abc|ABC|12345|'s|'t|'LL|é|\u{301}|漢字";
+    let between = " |  |\n|\r\n|\t|\u{a0}|\u{2028}|,|.|/|\0|<|😀";
+    let parts: Vec<_> = words.split('|').chain(between.split('|')).collect();
+    let mut dice = Dice::unsalted(1);
+    for encoder in [tiktoken_rs::o200k_base_singleton(), tiktoken_rs::cl100k_base_singleton()] {
+        let vocabulary = Vocabulary::new(encoder);
+        for _ in 0..5_000 {
+            let text: String = (0..dice.below(12)).map(|_| dice.pick(&parts)).collect();
+            assert_eq!(vocabulary.count(&text), encoder.count_ordinary(&text), "{text:?}");
+        }
     }
 }
