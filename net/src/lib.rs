@@ -28,6 +28,7 @@ mod router;
 mod streams;
 mod subscriptions;
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -178,6 +179,7 @@ impl CoreListeners {
         if let Some(operator) = config.operator.filter(|_| gateway.core() == 0) {
             operator::report(&gateway, operator.clone(), config.exposition.history());
             spawn_local(operator::record_zone(gateway.clone(), operator.clone()));
+            spawn_local(operator::open_if_empty(gateway.clone(), operator.clone()));
             spawn_local(operator::doubling::complete_doublings(gateway.clone()));
             spawn_local(operator::stalled_changes::watch_changes(
                 gateway.clone(),
@@ -216,7 +218,9 @@ fn router(gateway: &Gateway, config: &ListenerConfig) -> Router {
     let archive = config.operator.as_ref().and_then(|operator| operator.archive_lookup.clone());
     let shared = Rc::new(Shared { archive, ..shared });
     let (operator, exposition) = (config.operator.clone(), exposition.clone());
+    let is_open = operator.as_ref().is_none_or(|it| it.is_open(gateway.stopper().status()));
     Router {
+        is_open: Cell::new(is_open),
         contexts: Contexts { settings, sockets },
         item_indexes,
         subscriptions: Rc::new(Subscriptions::new(Rc::clone(&shared), config.webhooks.clone())),

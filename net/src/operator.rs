@@ -6,6 +6,7 @@
 //! wrong, for `overview` and for the alerts' `gauges`. `callers` shows and restricts callers, and
 //! `restriction_copy` archives those restrictions. `replication` tells a backup whether the node is
 //! behind. `stalled_changes` notices moves, doublings and drains that make no progress.
+//! `opening` keeps clients away from a new cluster until it has restored its archive.
 
 mod archive;
 mod callers;
@@ -17,6 +18,7 @@ mod gauges;
 pub(crate) mod health;
 mod import;
 mod members;
+mod opening;
 mod overview;
 pub(crate) mod pages;
 mod problems;
@@ -45,6 +47,7 @@ use model::error::Code;
 use model::health::Cause;
 use model::ids::GroupId;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, SettingsFile};
+use opening::Opening;
 use overview::cores::CoreThreads;
 use peer::Links;
 use runtime::rt;
@@ -62,6 +65,7 @@ pub use import::{
 };
 #[cfg(test)]
 pub(crate) use members::shares;
+pub(crate) use opening::open_if_empty;
 pub use overview::BackupBytes;
 pub use overview::node_report::{CoreLoad, NodeReport, ReceivedReport, StartReport};
 pub use overview::response::{ArchiveRow, NodeRow, Overview};
@@ -149,6 +153,7 @@ pub struct Operator {
     stalled_changes: StalledChanges,
     pub(crate) core_threads: CoreThreads,
     reconciliation: Reconciliation,
+    opening: Opening,
 }
 
 /// What the handler of an operator's request works with.
@@ -174,6 +179,7 @@ impl Operator {
             stalled_changes: StalledChanges::default(),
             core_threads: CoreThreads::default(),
             reconciliation: Reconciliation::default(),
+            opening: Opening::default(),
         }
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod delegated;
 mod exchange;
 pub(crate) mod openapi;
 
+use std::cell::Cell;
 use std::pin::Pin;
 use std::rc::Rc;
 
@@ -52,6 +53,8 @@ pub(crate) struct Router {
     pub(crate) item_indexes: Rc<ItemIndexes>,
     pub(crate) subscriptions: Rc<Subscriptions>,
     pub(crate) ops: Ops,
+    /// Whether the node is known to serve clients. It never closes again.
+    pub(crate) is_open: Cell<bool>,
     /// Whether health checks and metrics have a listener of their own.
     pub(crate) has_ops_listener: bool,
     /// Whether clients must call the server by a name of their own machine.
@@ -307,6 +310,10 @@ impl Router {
             Ok(Found::Native(_)) => unreachable!("the caller serves the native API"),
             Ok(Found::Streams) => Ok(Box::pin(self.stream(connection, request, content)).await),
             Ok(Found::Subscriptions) => {
+                // Some of these routes take no client's token.
+                if let Err(problem) = self.await_open().await {
+                    return Ok(subscriptions::routes::refusal(problem));
+                }
                 let serve = subscriptions::routes::serve;
                 Ok(Box::pin(serve(connection, &self.subscriptions, *request)).await)
             }
@@ -317,8 +324,9 @@ impl Router {
             Ok(Found::OpenAi) => Ok(Box::pin(self.conversations(connection, request)).await),
             Ok(Found::Phoenix(route)) => {
                 let is_older = route.operation == phoenix::routes::Operation::OpenContextSocket;
+                let passing = [Code::RaftUnavailable, Code::ClusterNotOpen];
                 match self.client(connection, &request, is_older).await {
-                    Err(problem) if !is_older && problem.code() != Code::RaftUnavailable => {
+                    Err(problem) if !is_older && !passing.contains(&problem.code()) => {
                         Ok(phoenix::routes::refused())
                     }
                     client => {
@@ -384,7 +392,19 @@ impl Router {
         let caller = self.shared.caller(connection, head, is_older_api).await;
         let caller =
             caller.inspect_err(|problem| audit::rejected(connection, problem.code(), describe))?;
+        if !self.is_open.get() {
+            Box::pin(self.await_open()).await?;
+        }
         Ok(Client { connection, shared: &self.shared, caller })
+    }
+
+    /// Refuses the clients of a new cluster that has yet to restore its archive.
+    async fn await_open(&self) -> Result<(), Problem> {
+        if let Some(operator) = self.ops.operator.as_ref().filter(|_| !self.is_open.get()) {
+            operator.await_open(&self.shared.gateway).await?;
+            self.is_open.set(true);
+        }
+        Ok(())
     }
 }
 

@@ -19,6 +19,7 @@ use objects::formats::{
 use objects::packed::PackedLayout;
 use objects::packed::catalog::{Catalog, Histories, Tombstones, must_follow};
 use objects::packed::history::History;
+use objects::store::evidence::Remains;
 use objects::store::{
     Administer, ArchiveError, ArchiveResult, Browse, Capabilities, Layout, Listed, Store,
 };
@@ -113,6 +114,10 @@ impl Reader {
             // A list of sessions has no events and no records.
             (None, None) => Ok(Tombstones::of(&self.all_deletions().await?, &[])),
         }
+    }
+
+    pub async fn has_sessions(&self) -> ArchiveResult<bool> {
+        Ok(self.store.remains().await? != Remains::NoSession)
     }
 
     pub async fn all_deletions(&self) -> ArchiveResult<Vec<DeletionTombstone>> {

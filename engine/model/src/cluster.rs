@@ -10,6 +10,20 @@ use crate::ids::{GroupId, hash};
 /// The oldest and the newest peer protocol that this program speaks.
 pub const PEER_PROTOCOLS: (u16, u16) = (7, 7);
 
+/// The lower half of the id of a cluster that serves no clients until the order `open`. The id is
+/// the one fact that every node stores before it runs, and that nodes of 0.7.0 pass on unchanged.
+const BEGINS_CLOSED: u64 = 0xc105_ed08;
+const LOWER_HALF: u64 = 0xffff_ffff;
+
+/// Turns a random number into the id of a cluster that begins closed.
+pub fn closed_cluster_id(random: u64) -> u64 {
+    (random & !LOWER_HALF) | BEGINS_CLOSED
+}
+
+pub fn begins_closed(cluster: u64) -> bool {
+    cluster & LOWER_HALF == BEGINS_CLOSED
+}
+
 /// A node's name in the configuration: unique in its cluster, and the same after every restart.
 /// Never empty.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

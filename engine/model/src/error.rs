@@ -130,6 +130,7 @@ codes! {
     RaftUnavailable          "raft_unavailable"           503 Unknown "No available replicas";
     ClusterUpgrading         "cluster_upgrading"          503 No      "A doubling needs all nodes, and some are not connected";
     ClusterDivided           "cluster_divided"            503 No      "Other configured nodes belong to another cluster; writes are refused until the conflict is resolved";
+    ClusterNotOpen           "cluster_not_open"           503 No      "The cluster is new, and serves no clients yet";
     IssuerUnavailable        "issuer_unavailable"         503 No      "The keys of the token's issuer are unavailable";
     ArchiveReadUnavailable   "archive_read_unavailable"   503 No      "Archive read unavailable";
     EventGapDetected         "event_gap_detected"         503 No      "Ordered replay gap detected";

@@ -50,6 +50,7 @@ macro_rules! causes {
 causes! {
     NoLeader            "no_leader"             Unavailable;
     Divided             "divided"               Unavailable;
+    NotOpened           "not_opened"            Unavailable;
     NodeDown            "node_down"             Degraded;
     NodeElsewhere       "node_elsewhere"        Degraded;
     NotReady            "node_not_ready"        Degraded;

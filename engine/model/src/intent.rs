@@ -90,6 +90,8 @@ pub enum OperatorCommand {
     Upgraded(u16),
     /// Suspends or resumes a caller, or revokes its tokens.
     Caller(CallerOrder),
+    /// Lets a cluster that [began closed](crate::cluster::begins_closed) serve clients.
+    Open,
 }
 
 impl OperatorCommand {
@@ -106,6 +108,7 @@ impl OperatorCommand {
             OperatorCommand::Double(_) => "double",
             OperatorCommand::Doubled(_) => "doubled",
             OperatorCommand::Upgraded(_) => "upgraded",
+            OperatorCommand::Open => "open",
             OperatorCommand::Caller(order) => match order.action {
                 CallerAction::Suspend => "suspend",
                 CallerAction::Resume => "resume",
@@ -132,6 +135,7 @@ impl OperatorCommand {
             }
             OperatorCommand::Upgraded(protocol) => json!({"protocol": protocol}),
             OperatorCommand::Caller(order) => order.to_json(),
+            OperatorCommand::Open => json!({}),
         }
     }
 
@@ -157,6 +161,7 @@ impl OperatorCommand {
             "suspend" => caller(CallerAction::Suspend)?,
             "resume" => caller(CallerAction::Resume)?,
             "revoke" => caller(CallerAction::Revoke)?,
+            "open" => OperatorCommand::Open,
             _ => return None,
         })
     }
@@ -180,6 +185,7 @@ pub struct Intent {
     doublings: Doublings,
     protocol: u16,
     restrictions: Arc<Restrictions>,
+    is_opened: bool,
 }
 
 impl Intent {
@@ -209,6 +215,10 @@ impl Intent {
 
     pub fn restrictions(&self) -> &Arc<Restrictions> {
         &self.restrictions
+    }
+
+    pub fn is_opened(&self) -> bool {
+        self.is_opened
     }
 
     /// Whether operators have removed a node, so that it holds no data whatever is configured.
@@ -296,6 +306,7 @@ impl Intent {
             Some(OperatorCommand::Caller(order)) => {
                 Arc::make_mut(&mut self.restrictions).apply(order)
             }
+            Some(OperatorCommand::Open) => self.is_opened = true,
             None => {}
         }
     }
@@ -329,6 +340,7 @@ impl Intent {
             "zones": zones,
             "doublings": {"ordered": self.doublings.ordered, "complete": self.doublings.complete},
             "protocol": self.protocol,
+            "opened": self.is_opened,
         });
         if !self.restrictions.is_empty() {
             self.restrictions.write_into(&mut line);
@@ -364,6 +376,8 @@ impl Intent {
         intent.doublings = Doublings { ordered: count("ordered")?, complete: count("complete")? };
         intent.protocol = value.member("protocol").as_u64().unwrap_or(0).try_into().ok()?;
         intent.restrictions = Arc::new(Restrictions::from_json(value)?);
+        // Earlier releases serve every cluster, and skip the order.
+        intent.is_opened = value.member("opened").as_bool().unwrap_or(true);
         Some(intent)
     }
 }

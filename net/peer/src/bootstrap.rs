@@ -13,7 +13,7 @@ use std::sync::{Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use model::cluster::{MemberId, NodeName, PEER_PROTOCOLS};
+use model::cluster::{MemberId, NodeName, PEER_PROTOCOLS, closed_cluster_id};
 use model::config::{ClusterConfig, Discovery, Host, NodeEntry};
 use model::doubling::fits;
 use model::limits::GROUPS_MAX;
@@ -52,6 +52,8 @@ pub struct NewNode {
     /// The number of groups that its directory was made with, and the one that is configured.
     pub groups: u32,
     pub configured_groups: Option<u32>,
+    /// With an archive, a cluster that this node founds begins closed.
+    pub has_archive: bool,
     /// The id of its data directory.
     pub member: MemberId,
     /// When the data directory was made, in wall-clock microseconds.
@@ -75,7 +77,9 @@ pub fn meet(new_node: &NewNode) -> io::Result<Founding> {
     let NewNode { cluster, groups, member, .. } = new_node;
     let found = |members: Vec<MemberId>, names: Vec<NodeName>| {
         let (groups, factor) = (*groups, cluster.factor);
-        Ok(Founding { cluster: node::random_id()?, groups, factor, members, names })
+        let random = node::random_id()?;
+        let id = if new_node.has_archive { closed_cluster_id(random) } else { random };
+        Ok(Founding { cluster: id, groups, factor, members, names })
     };
     if cluster.is_alone() {
         return found(vec![*member], Vec::new());

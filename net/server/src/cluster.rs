@@ -4,7 +4,9 @@
 use std::time::SystemTime;
 
 use model::cluster::MemberId;
-use model::config::{AuthMode, CLUSTER_NODES, DNS_CLUSTER_QUERY, ServeConfig, WRITE_NODE_IDS};
+use model::config::{
+    Adapter, AuthMode, CLUSTER_NODES, DNS_CLUSTER_QUERY, ServeConfig, WRITE_NODE_IDS,
+};
 use model::error::Fatal;
 use model::intent::Intent;
 use net::{Credentials, Links, NewNode, PeerConfig, Startup};
@@ -55,6 +57,7 @@ pub(crate) fn join(
         cluster: config.cluster.clone(),
         groups: manifest.placement.groups(),
         configured_groups: config.groups,
+        has_archive: config.archive.adapter != Adapter::None,
         member: manifest.member(),
         made_at: manifest.made_at,
         started_at,

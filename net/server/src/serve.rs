@@ -186,6 +186,7 @@ fn serve(
     let stall_notices = archiving.as_ref().map(|it| it.backlog.stall_notices.clone());
     let defect_notices = archiving.as_ref().map(|it| it.backlog.defect_notices.clone());
     let operator = operator
+        .with_cluster(membership.cluster())
         .with_archive(archiving.as_ref().map(|it| it.backlog.watch()))
         .with_archive_lookup(access.map(|it| it as Arc<dyn ArchiveLookup>))
         .with_reconciliation(reconciling.operator)

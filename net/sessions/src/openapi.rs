@@ -28,6 +28,7 @@ const REFUSALS: &[Code] = &[
     Code::RaftTimeout,
     Code::RaftUnavailable,
     Code::ClusterDivided,
+    Code::ClusterNotOpen,
     Code::IssuerUnavailable,
 ];
 

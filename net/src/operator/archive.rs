@@ -198,8 +198,8 @@ pub(super) fn ownership_problem(archive: &ArchiveReport) -> Option<(Cause, Strin
     if archive.ownership != ArchiveOwnership::Rejected {
         let text = format!(
             "has an archive with sessions that this cluster has not restored, such as {}; check \
-             that the right data directory is mounted, then run `starcite archive restore --all` \
-             or `starcite archive discard`",
+             that the right volume is mounted, and that the archive's prefix is right, then run \
+             `starcite archive restore --all`",
             archive.unrestored.join(", ")
         );
         return (!archive.unrestored.is_empty()).then_some((Cause::ArchiveNotRestored, text));

@@ -73,6 +73,7 @@ sessions::routes! {
     Undrain POST "/ops/undrain" Operator OpsUndrain "Let a drained node lead again";
     Transfer POST "/ops/transfer" Operator OpsTransfer "Have a node lead a group";
     Release POST "/ops/release" Operator OpsRelease "Let any node lead a group";
+    OpenCluster POST "/ops/open" Operator OpsOpen "Let a new cluster serve clients";
     AcceptLoss POST "/ops/archive/accept-loss" Operator OpsAcceptLoss
         "Accept that evicted events are lost";
     SkipComparison POST "/ops/archive/skip-comparison" Operator OpsSkipComparison
@@ -305,6 +306,7 @@ async fn change(
         }
         Operation::Transfer => commands::prefer(operator, gateway, group()?, name).await,
         Operation::Release => commands::release(gateway, group()?).await,
+        Operation::OpenCluster => operator.open(gateway).await,
         Operation::AcceptLoss => operator.overrule(Order::AcceptLoss).await,
         Operation::SkipComparison => operator.overrule(Order::SkipComparison).await,
         Operation::AddMember => {

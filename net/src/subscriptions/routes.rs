@@ -49,6 +49,11 @@ pub(crate) async fn serve(
     handle(connection, state, request).await.unwrap_or_else(|refusal| refusal.reply())
 }
 
+/// An error in the form that the clients of subscriptions read.
+pub(crate) fn refusal(problem: Problem) -> Reply {
+    Refusal::from(problem).reply()
+}
+
 async fn handle(
     connection: &Connection,
     state: &Subscriptions,

@@ -59,6 +59,7 @@ const SUBSCRIPTIONS = "/v1/stream/__ds/subscriptions/"
 const SURE_REFUSALS = [
   "cluster_upgrading",
   "cluster_divided",
+  "cluster_not_open",
   "issuer_unavailable",
   "archive_read_unavailable",
   "event_gap_detected",

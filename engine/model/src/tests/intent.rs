@@ -202,6 +202,16 @@ fn what_cannot_have_been_kept_is_not_read() {
 }
 
 #[test]
+fn a_cluster_is_opened_by_the_order_or_by_an_earlier_release() {
+    assert!(fold(&[OperatorCommand::Open, drain("a")]).is_opened());
+
+    let closed = fold(&[drain("a")]);
+    assert!(!closed.is_opened());
+    let of_0_7_0 = closed.encode().replace(",\"opened\":false", "");
+    assert!(Intent::decode(&of_0_7_0).unwrap().is_opened());
+}
+
+#[test]
 fn a_name_with_a_quote_stays_a_name() {
     assert!(fold(&[drain("a\"b\\")]).draining().contains_key(&node("a\"b\\")));
 }

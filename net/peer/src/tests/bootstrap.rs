@@ -28,6 +28,7 @@ fn new_node(cluster: ClusterConfig) -> NewNode {
         member,
         made_at: 1,
         started_at: 2,
+        has_archive: false,
         credentials: None,
         progress,
     }

@@ -70,6 +70,10 @@ impl ArchiveLookup for ArchiveAccess {
         self.look_up(async move |reader| reader.known_session(&id).await)
     }
 
+    fn has_sessions(&self) -> Lookup<bool> {
+        self.look_up(async |reader| reader.has_sessions().await)
+    }
+
     fn marked_lives(&self) -> Lookup<Vec<MarkedLife>> {
         self.look_up(async |reader| {
             let tombstones = reader.all_deletions().await?;

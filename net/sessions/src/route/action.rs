@@ -56,6 +56,7 @@ actions! {
     OpsSuspend "ops.suspend";
     OpsResume "ops.resume";
     OpsMoveSessions "ops.move_sessions";
+    OpsOpen "ops.open";
     OpsAcceptLoss "ops.accept_loss";
     OpsSkipComparison "ops.skip_comparison";
     OpsDoubleGroups "ops.double_groups";

@@ -1,4 +1,4 @@
-//! Reads the node's archive for an import, a damaged session or a receipt.
+//! Reads the node's archive for a new cluster, an import, a damaged session or a receipt.
 
 use std::fmt;
 use std::pin::Pin;
@@ -15,6 +15,9 @@ pub type Lookup<T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send>>;
 pub trait ArchiveLookup: fmt::Debug + Send + Sync {
     /// The newest session with an id.
     fn session(&self, id: SessionId) -> Lookup<Option<KnownSession>>;
+
+    /// Whether it has anything of any session, be it a deleted or an internal one.
+    fn has_sessions(&self) -> Lookup<bool>;
 
     /// The lives that have a deletion mark.
     fn marked_lives(&self) -> Lookup<Vec<MarkedLife>>;

@@ -125,6 +125,9 @@ enum Action {
         #[command(subcommand)]
         action: Option<GroupsAction>,
     },
+    /// Let a new cluster serve clients although it has not restored its archive. Erases nothing,
+    /// but a session whose id a client takes can no longer be restored.
+    Open,
     /// Overrule this node's comparison with its archive.
     Archive {
         #[command(subcommand)]
@@ -237,6 +240,7 @@ impl Ops {
             Action::Groups { action: Some(GroupsAction::Double { from, milliseconds }) } => {
                 double_groups(&console, from, milliseconds)?
             }
+            Action::Open => format!("opened={}", console.open()?),
             Action::Archive { action: ArchiveAction::AcceptLoss } => {
                 format!("loss_accepted={}", console.overrule("accept-loss")?)
             }

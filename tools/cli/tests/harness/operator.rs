@@ -32,6 +32,13 @@ pub(crate) fn says(server: &Server, words: &[&str], expected: &str) {
     assert_eq!(run(server, words), (0, expected.to_owned()), "{words:?}");
 }
 
+/// Lets a new cluster serve clients, whatever its archive has.
+#[track_caller]
+pub(crate) fn open(server: &Server) {
+    let (status, text) = run(server, &["ops", "open"]);
+    assert_eq!(status, 0, "{text}");
+}
+
 pub(crate) fn json_of(answer: &Response) -> Value {
     serde_json::from_str(&answer.text()).expect("it answers in JSON")
 }

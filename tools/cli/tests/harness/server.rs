@@ -20,6 +20,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::confined::{self, BINARY};
 use crate::harness::directory::Directory;
 use crate::harness::http::{Connection, Request};
+use crate::harness::operator;
 use crate::harness::server::slots::await_slot;
 use crate::harness::session::Api;
 use crate::harness::wait::until;
@@ -125,6 +126,13 @@ impl Server {
         let mut server = Server::unstarted();
         server.set_environment(environment);
         server.run();
+        server
+    }
+
+    /// The same for a server that must serve beside a full, unreachable or foreign archive.
+    pub(crate) fn start_opened(environment: &[(&str, &str)]) -> Server {
+        let server = Server::start_with(environment);
+        operator::open(&server);
         server
     }
 

@@ -40,6 +40,7 @@ UNKNOWN_OUTCOMES = {"internal_error", "raft_timeout", "raft_unavailable", "conne
 SURE_REFUSALS = {
     "cluster_upgrading",
     "cluster_divided",
+    "cluster_not_open",
     "issuer_unavailable",
     "archive_read_unavailable",
     "event_gap_detected",

@@ -46,6 +46,8 @@ fn alert(cause: Cause) -> Alert {
             "Groups have no leader, so their sessions take no appends; start the missing nodes."),
         Cause::Divided => ("StarciteClusterDivided", CRITICAL, "1m",
             "The node takes no writes: most of its configured nodes belong to other clusters."),
+        Cause::NotOpened => ("StarciteClusterNotOpen", CRITICAL, "1m",
+            "The cluster is new and refuses clients; check its volumes and its archive's prefix."),
         Cause::NodeDown => ("StarciteNodeDown", CRITICAL, "2m",
             "This node cannot reach another node; `starcite status` names it."),
         Cause::NodeElsewhere => ("StarciteNodeElsewhere", WARNING, "5m",

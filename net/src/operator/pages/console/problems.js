@@ -17,6 +17,10 @@ const CAUSES = {
     "nodes",
   ],
   divided: ["The nodes form several clusters", ONE_CLUSTER],
+  not_opened: [
+    "The new cluster serves no clients yet",
+    "Follow “A new cluster” in `docs/operating/archive-problems.md`.",
+  ],
   node_down: [
     "A node is unreachable",
     "Start it, or check its network. To replace it, follow `docs/operating/runbooks.md`.",

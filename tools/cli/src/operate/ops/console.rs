@@ -197,6 +197,15 @@ impl Console {
         self.request("/ops/import/restrictions", Some(body.as_bytes()))
     }
 
+    /// Lets a new cluster serve clients. Returns whether it was closed.
+    pub(crate) fn open(&self) -> Result<bool> {
+        match patiently(|| self.post("/ops/open")) {
+            // A release without the route is never closed.
+            Err(ConsoleError::Refused { code, .. }) if code == Code::NotFound.name() => Ok(false),
+            response => Ok(response?["opened"] == true),
+        }
+    }
+
     /// Overrules the node's comparison with its archive. Returns whether that changed anything.
     pub(crate) fn overrule(&self, order: &str) -> Result<bool> {
         Ok(self.post(&format!("/ops/archive/{order}"))?["changed"] == true)
