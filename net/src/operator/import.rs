@@ -11,9 +11,7 @@ use model::api::{Event, EventsPage};
 use model::call;
 use model::command::{ArchivedCommand, decode, owned};
 use model::error::{Code, Refusal};
-use model::history::{
-    Import, NUMBER_MAX, OptionalFields, Restore, RestoreStep, RunEvent, is_same_event,
-};
+use model::history::{Import, Restore, RestoreStep, RunEvent, is_same_event};
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
@@ -40,29 +38,9 @@ fn parse(body: &[u8]) -> Result<Restore, Refusal> {
 
     restore.check().map_err(invalid)?;
     if let Some(restored) = restore.part() {
-        check_ranges(&restored.part, &restored.extras).map_err(invalid)?;
+        restored.check_ranges().map_err(invalid)?;
     }
     Ok(restore)
-}
-
-/// Checks that a part leaves room to count on, and that its session can be read from a disk again.
-/// [`Import::check`] cannot do that, since it also decides which entries of a log are valid.
-fn check_ranges(part: &Import, extras: &OptionalFields) -> Result<(), String> {
-    let made = part.made.iter().flat_map(|made| [made.created_at, made.updated_at]);
-    if made.chain([part.last_at]).any(|time| time >= NUMBER_MAX) {
-        return Err("its times are too late".to_owned());
-    }
-
-    let Some(fork) = extras.stream.as_ref().and_then(|stream| stream.fork.as_ref()) else {
-        return Ok(());
-    };
-    if fork.seq.0 >= NUMBER_MAX {
-        return Err("its fork begins too late".to_owned());
-    }
-    if fork.ancestors.iter().any(|id| id.as_str().is_empty()) {
-        return Err("its origin has no id".to_owned());
-    }
-    Ok(())
 }
 
 /// What became of a part.

@@ -9,3 +9,4 @@ pub(crate) mod import;
 pub(crate) mod inspect;
 mod losses;
 pub(crate) mod repeat;
+mod shortfall;

@@ -18,7 +18,7 @@ use crate::limits::{BODY_BYTES_MAX, WINDOW_ENTRIES_MAX};
 use crate::redaction::{is_redacted, redact};
 use crate::stream::StreamSettings;
 
-pub use restore::{ArchivedRestore, CutRun, Restore, RestoreStep, RestoredPart};
+pub use restore::{ArchivedRestore, CutRun, RESTORE_JOURNALS, Restore, RestoreStep, RestoredPart};
 pub use run_event::RunEvent;
 
 /// Largest accepted value of a seq, a version or a counter. It leaves room to count on.

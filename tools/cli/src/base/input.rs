@@ -13,6 +13,7 @@ pub(crate) struct TextLines<R> {
     bytes_max: u64,
     number: u64,
     line: Vec<u8>,
+    is_broken: bool,
 }
 
 impl<R> TextLines<BufReader<R>> {
@@ -25,7 +26,7 @@ impl<R> TextLines<BufReader<R>> {
 impl<R: BufRead> TextLines<R> {
     /// Reads an input of this name, whose lines have at most `bytes_max` bytes.
     pub(crate) fn new(name: String, input: R, bytes_max: u64) -> TextLines<R> {
-        TextLines { name, input, bytes_max, number: 0, line: Vec::new() }
+        TextLines { name, input, bytes_max, number: 0, line: Vec::new(), is_broken: false }
     }
 
     /// The next line that is not blank, trimmed, and its number from 1.
@@ -39,6 +40,7 @@ impl<R: BufRead> TextLines<R> {
             // Room for the longest line, its line ending, and one byte more to detect longer ones.
             let mut input = self.input.by_ref().take(self.bytes_max.saturating_add(6));
             let read = input.read_until(b'\n', &mut self.line);
+            self.is_broken = read.is_err();
             match read.map_err(|error| self.wrong(self.number, error))? {
                 0 => return Ok(None),
                 _ if !self.line.trim_ascii().is_empty() => break,
@@ -63,6 +65,11 @@ impl<R: BufRead> TextLines<R> {
                 Err(self.wrong(self.number, text))
             }
         }
+    }
+
+    /// Whether the last error was one of the input, and not only of a line.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.is_broken
     }
 
     /// A failure that names a line.

@@ -27,7 +27,8 @@ use crate::data::export_format::{
     SessionState, configured_archive,
 };
 use crate::data::losses::Losses;
-use directory::{Directory, Unreadable, damaged, evicted_seq, find, life_of, one_line};
+use crate::data::shortfall::Shortfall;
+use directory::{Directory, Unreadable, evicted_seq, find, life_of, one_line};
 use later::masked;
 
 /// Sessions that are looked up in the archive before the first of them is printed.
@@ -45,56 +46,40 @@ pub(crate) struct Export {
     archive: ArchiveFlags,
 }
 
+/// Takes the lines of an export.
+pub(crate) type Sink<'a> = dyn FnMut(&str) -> Result<(), Failure> + 'a;
+
+/// What an export has, and what it lacks.
+#[derive(Debug, Default)]
+pub(crate) struct Exported {
+    sum: End,
+    /// Sessions whose evicted events are not at hand.
+    left_out: u64,
+    /// Sessions whose evicted events were removed with their deletion.
+    deleted: u64,
+    /// Sessions that are marked as possibly incomplete.
+    incomplete: u64,
+    /// The named sessions that the directory lacks.
+    missing: BTreeSet<String>,
+    pub(crate) losses: Losses,
+    pub(crate) shortfalls: Vec<Shortfall>,
+}
+
 impl Export {
     /// Prints each session and its events.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let dir = OfflineDir::open(&self.dir)?;
         let archive = configured_archive(self.archive);
-        let redacted =
-            Redactions::by_incarnation(archive.as_ref().map_or_else(Vec::new, |given| {
-                given.browser.all_redactions().unwrap_or_else(|why| {
-                    output::note(&format!("cannot read the archive's redaction marks: {why}"));
-                    Vec::new()
-                })
-            }));
         let is_all = self.sessions.is_empty();
-        let mut missing: BTreeSet<String> = self.sessions.into_iter().collect();
-        let mut losses = Losses::default();
-        let mut out = Printer {
-            lines: Lines::new(),
-            progress: Progress::new("export"),
-            sum: End::default(),
-            left_out: 0,
-            deleted: 0,
-            incomplete: 0,
-        };
-        // The export of one chat may go to its user, who must not learn of other callers.
-        let restrictions = is_all.then(|| restrictions::collect(&dir, archive.as_ref()));
-        let restrictions =
-            restrictions.filter(|it| !it.is_empty()).map(|it| JsonBuf::of(&it.to_json()));
-        out.line(&Line::Export(Begin { format: FORMAT, restrictions }))?;
-        losses.read(&dir, |losses, shard, sessions| {
-            let mut is_wanted = |id: &str| !is_private(id) && (is_all || missing.remove(id));
-            losses.note_sessions(shard, sessions, &mut is_wanted);
-            let (archive, redacted) = (archive.as_ref(), &redacted);
-            let mut from = Directory { shard, sessions, archive, redacted };
-            let wanted = sessions.iter().filter(|session| is_wanted(session.id.as_str()));
-            for some in wanted.collect::<Vec<_>>().chunks(SESSIONS_AHEAD) {
-                for (session, archived) in some.iter().zip(look_up(archive, some)) {
-                    out.session(&mut from, session, archived, losses)?;
-                }
-            }
-            Ok(())
-        })?;
-        if is_all || !missing.is_empty() || 0 < losses.count + out.incomplete {
-            losses.note_unassigned();
-        }
-        let End { sessions, events, .. } = out.sum;
-        out.line(&Line::End(End { damaged: losses.count, ..out.sum }))?;
-        out.lines.finish()?;
-        output::note(&format!("exported {sessions} sessions with {events} events"));
-        if 0 < out.incomplete {
-            output::note(&format!("{} of them are marked `possibly_incomplete`", out.incomplete));
+        let (mut lines, progress) = (Lines::new(), Progress::new("export"));
+        let print = &mut |line: &str| lines.line(line.as_bytes());
+        let exported = write(&dir, archive.as_ref(), self.sessions, Some(&progress), print)?;
+        lines.finish()?;
+
+        let Exported { sum, left_out, deleted, incomplete, missing, losses, .. } = exported;
+        output::note(&format!("exported {} sessions with {} events", sum.sessions, sum.events));
+        if 0 < incomplete {
+            output::note(&format!("{incomplete} of them are marked `possibly_incomplete`"));
         }
         losses.finish()?;
         if !missing.is_empty() {
@@ -102,13 +87,59 @@ impl Export {
             return Err(Failure::failed(format!("the directory has no session {ids}")));
         }
         // A session that was deleted since the backup is missed only if it was named.
-        match out.left_out + if is_all { 0 } else { out.deleted } {
+        match left_out + if is_all { 0 } else { deleted } {
             0 => Ok(()),
             count => Err(Failure::failed(format!(
                 "{count} sessions were not exported: some of their events are only in an archive"
             ))),
         }
     }
+}
+
+/// Writes the export of the `named` sessions, or of all if none is named. It names each session
+/// that it cannot write whole, and goes on.
+///
+/// # Errors
+/// If `sink` fails, or the directory cannot be read for another reason than damage.
+pub(crate) fn write<'a>(
+    dir: &OfflineDir,
+    archive: Option<&GivenArchive>,
+    named: Vec<String>,
+    progress: Option<&'a Progress>,
+    sink: &'a mut Sink<'a>,
+) -> Result<Exported, Failure> {
+    let redacted = Redactions::by_incarnation(archive.map_or_else(Vec::new, |given| {
+        given.browser.all_redactions().unwrap_or_else(|why| {
+            output::note(&format!("cannot read the archive's redaction marks: {why}"));
+            Vec::new()
+        })
+    }));
+    let is_all = named.is_empty();
+    let mut missing: BTreeSet<String> = named.into_iter().collect();
+    let mut losses = Losses::default();
+    let mut out = Printer { sink, progress, exported: Exported::default() };
+    // The export of one chat may go to its user, who must not learn of other callers.
+    let restrictions = is_all.then(|| restrictions::collect(dir, archive));
+    let restrictions =
+        restrictions.filter(|it| !it.is_empty()).map(|it| JsonBuf::of(&it.to_json()));
+    out.line(&Line::Export(Begin { format: FORMAT, restrictions }))?;
+    losses.read(dir, |losses, shard, sessions| {
+        let mut is_wanted = |id: &str| !is_private(id) && (is_all || missing.remove(id));
+        losses.note_sessions(shard, sessions, &mut is_wanted);
+        let mut from = Directory { shard, sessions, archive, redacted: &redacted };
+        let wanted = sessions.iter().filter(|session| is_wanted(session.id.as_str()));
+        for some in wanted.collect::<Vec<_>>().chunks(SESSIONS_AHEAD) {
+            for (session, archived) in some.iter().zip(look_up(archive, some)) {
+                out.session(&mut from, session, archived, losses)?;
+            }
+        }
+        Ok(())
+    })?;
+    if is_all || !missing.is_empty() || 0 < losses.count + out.exported.incomplete {
+        losses.note_unassigned();
+    }
+    out.line(&Line::End(End { damaged: losses.count, ..out.exported.sum }))?;
+    Ok(Exported { missing, losses, ..out.exported })
 }
 
 type Lookup<'a> = Result<Option<ArchivedSession<'a>>, String>;
@@ -127,23 +158,22 @@ fn look_up<'a>(
     })
 }
 
-struct Printer {
-    lines: Lines,
-    progress: Progress,
-    sum: End,
-    /// Sessions whose evicted events are not at hand.
-    left_out: u64,
-    /// Sessions whose evicted events were removed with their deletion.
-    deleted: u64,
-    /// Sessions that are marked as possibly incomplete.
-    incomplete: u64,
+struct Printer<'a> {
+    sink: &'a mut Sink<'a>,
+    progress: Option<&'a Progress>,
+    exported: Exported,
 }
 
-impl Printer {
+impl Printer<'_> {
+    fn lack(&mut self, session: &StoredSession<'_>, why: &str) {
+        let (created_at, last) = (session.life().created_at, Some(session.last_seq()));
+        self.exported.shortfalls.push(Shortfall::new(session.id, created_at, last, why));
+    }
+
     fn line(&mut self, line: &Line) -> Result<(), Failure> {
         let text = serde_json::to_string(line);
         let text = text.map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?;
-        self.lines.line(one_line(&text).as_bytes())
+        (self.sink)(&one_line(&text))
     }
 
     /// Reads the events twice, since their digests come first.
@@ -188,7 +218,8 @@ impl Printer {
             }
             Err(Unreadable::Evicted(why)) => {
                 note(&format!("was not exported: {why}"));
-                self.left_out += 1;
+                self.exported.left_out += 1;
+                self.lack(session, &why);
                 return Ok(());
             }
             Err(Unreadable::Deleted(at)) => {
@@ -196,7 +227,7 @@ impl Printer {
                     "was not exported: it was deleted at {at}, with the events that only the \
                      archive had"
                 ));
-                self.deleted += 1;
+                self.exported.deleted += 1;
                 return Ok(());
             }
         }
@@ -206,39 +237,62 @@ impl Printer {
         });
         let (state, pieces) = later.unwrap_or((own, pieces));
         let last = state.last_seq();
+        let id = session.id;
         if let Some(why) = damage {
-            let id = session.id;
+            self.lack(session, &why);
             if last == Seq(0) {
-                losses.note(&format!("session {id} was not exported: {why}"));
+                losses.note_known(&format!("session {id} was not exported: {why}"));
                 return Ok(());
             }
-            losses.note(&format!("session {id} has a damaged block after event {own_last}: {why}"));
+            let place = format!("session {id} has a damaged block after event {own_last}: {why}");
+            losses.note_known(&place);
         }
-        let line = SessionLine::new(state, pieces);
-        let mut line = line.map_err(|error| damaged(session, &error))?;
+        let mut line = match SessionLine::new(state, pieces) {
+            Ok(line) => line,
+            Err(why) => {
+                losses.note_known(&format!("session {id} was not exported: {why}"));
+                self.lack(session, &why);
+                return Ok(());
+            }
+        };
         if last < session.last_seq() || from.sessions.may_be_incomplete(session) {
             note(&format!("is possibly incomplete: it is exported with {last} events"));
             line.possibly_incomplete = true;
-            self.incomplete += 1;
+            self.exported.incomplete += 1;
         }
         self.line(&Line::Session(Box::new(line)))?;
-        let lost =
-            |why: String| Failure::failed(escaped(&format!("session {}: {why}", session.id)));
-        match from.events(session, own_last, archived.as_ref(), &mut |_, json| {
-            self.lines.line(json.as_bytes())
-        }) {
-            Ok(()) => {}
+        let why = match self.events(from, session, archived.as_ref(), (own_last, last)) {
+            Ok(()) => {
+                self.exported.sum.sessions += 1;
+                self.exported.sum.events += last.0;
+                if let Some(progress) = self.progress {
+                    progress.add(1, last.0);
+                }
+                return Ok(());
+            }
             Err(Unreadable::Failed(failure)) => return Err(failure),
-            Err(Unreadable::Evicted(why) | Unreadable::Damaged(why)) => return Err(lost(why)),
-            Err(Unreadable::Deleted(_)) => return Err(lost("it was deleted meanwhile".to_owned())),
-        }
+            Err(Unreadable::Evicted(why) | Unreadable::Damaged(why)) => why,
+            Err(Unreadable::Deleted(_)) => "it was deleted meanwhile".to_owned(),
+        };
+        // An import skips a session whose events end early.
+        losses.note_known(&format!("session {id} is truncated: {why}"));
+        self.lack(session, &why);
+        Ok(())
+    }
+
+    /// Writes the directory's events up to `own_last`, and then the archive's up to `last`.
+    fn events(
+        &mut self,
+        from: &mut Directory<'_>,
+        session: &StoredSession<'_>,
+        archived: Option<&ArchivedSession<'_>>,
+        (own_last, last): (Seq, Seq),
+    ) -> Result<(), Unreadable> {
+        from.events(session, own_last, archived, &mut |_, json| (self.sink)(json))?;
         for event in archived.iter().flat_map(|archived| archived.events(own_last.next(), last)) {
-            let (seq, json) = event.map_err(lost)?;
-            self.lines.line(one_line(&masked(session.redacted(), seq, json)).as_bytes())?;
+            let (seq, json) = event.map_err(Unreadable::Evicted)?;
+            (self.sink)(&one_line(&masked(session.redacted(), seq, json)))?;
         }
-        self.sum.sessions += 1;
-        self.sum.events += last.0;
-        self.progress.add(1, last.0);
         Ok(())
     }
 }

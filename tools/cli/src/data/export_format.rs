@@ -79,7 +79,7 @@ pub(crate) struct End {
 /// A session without its events.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SessionLine {
-    id: String,
+    pub(crate) id: String,
     kind: KindWord,
     #[serde(default, deserialize_with = "title")]
     title: Option<String>,

@@ -16,6 +16,8 @@ use crate::base::text::escaped;
 pub(crate) struct Losses {
     /// The losses that were named.
     pub(crate) count: u64,
+    /// Those of them whose extent is unknown.
+    pub(crate) places: Vec<String>,
     /// Damage that may concern any session. [`Losses::note_unassigned`] names it.
     unassigned: BTreeSet<String>,
     /// Damage that by itself costs nothing.
@@ -62,7 +64,13 @@ impl Losses {
         }
     }
 
-    pub(crate) fn note(&mut self, place: &str) {
+    fn note(&mut self, place: &str) {
+        self.note_known(place);
+        self.places.push(place.to_owned());
+    }
+
+    /// Names a loss whose session and events are known.
+    pub(crate) fn note_known(&mut self, place: &str) {
         output::note(&escaped(place));
         self.count += 1;
     }

@@ -4,7 +4,7 @@ use model::ids::SessionId;
 use serde_json::Value;
 
 use crate::data::export_format::{End, Export, FORMAT, Line, Pieces, SessionLine, SessionState};
-use crate::data::import::read;
+use crate::data::import::{Skipped, read};
 
 /// Texts and numbers of different lengths.
 const PAYLOAD: &str =
@@ -59,14 +59,18 @@ fn export_of(events: u64, event: fn(u64) -> String) -> String {
     lines.join("\n")
 }
 
-/// The events that would be sent, and the error that ends the import.
+/// The events that would be sent, and the first error.
 fn taken(text: &str) -> (Vec<String>, Option<String>) {
-    let mut events = Vec::new();
-    let ended = read("f", text.as_bytes(), &|_| Ok(()), &mut |part| {
+    taken_from(text.as_bytes())
+}
+
+fn taken_from(input: &[u8]) -> (Vec<String>, Option<String>) {
+    let (mut events, mut skipped) = (Vec::new(), Skipped::default());
+    let ended = read("f", input, &mut skipped, &|_| Ok(()), &mut |part| {
         events.extend(part.restored.part.events.into_iter().map(String::from));
         Ok(())
     });
-    (events, ended.err().map(|failure| failure.to_string()))
+    (events, skipped.complete().and(ended).err().map(|failure| failure.to_string()))
 }
 
 /// Each line as written by a program that sorts members.
@@ -149,5 +153,28 @@ fn an_incomplete_export_is_refused_with_its_position() {
     ] {
         let (_, error) = taken(&broken);
         assert!(error.as_ref().is_some_and(|error| error.contains(what)), "{what}: {error:?}");
+    }
+}
+
+#[test]
+fn no_damage_to_a_session_costs_another() {
+    let text = export(2);
+    let lines: Vec<&str> = text.lines().collect();
+    let session = lines[1..4].join("\n") + "\n";
+    let end = r#"{"end":{"sessions":3,"events":6}}"#;
+    let (before, after) = (format!("{}\n{session}", lines[0]), format!("\n{session}{end}"));
+    let session = session.trim_end().as_bytes();
+    for place in 0..session.len() {
+        let replaced = |byte| [&session[..place], &[byte], &session[place + 1..]].concat();
+        let (truncated, headless) = (session[..place].to_vec(), session[place..].to_vec());
+        let changed = [b'{', b'"', b'\n', 0xff].map(replaced);
+        for damaged in changed.into_iter().chain([truncated, headless]) {
+            let (events, error) =
+                taken_from(&[before.as_bytes(), &damaged, after.as_bytes()].concat());
+            // Some changes keep the meaning.
+            let sessions = if error.is_some() { 2 } else { 3 };
+            let wanted = vec![[event(1), event(2)]; sessions].concat();
+            assert_eq!(events, wanted, "{error:?}: {}", String::from_utf8_lossy(&damaged));
+        }
     }
 }

@@ -7,8 +7,13 @@ use super::{Import, NUMBER_MAX, OptionalFields, check_events, ensure, is_json};
 use crate::archived::Attach;
 use crate::creation::Tagged;
 use crate::ids::{ArchivedSessionId, Micros, Seq, SessionId};
-use crate::limits::{RUN_TTL_SECONDS_MAX, SESSION_RECORD_BYTES_MAX};
+use crate::limits::{RECORD_BYTES_MAX, RUN_TTL_SECONDS_MAX, SESSION_RECORD_BYTES_MAX};
 use crate::run::RunId;
+
+/// The prefix of the sessions in which `starcite restore` keeps its journals. It extends
+/// [`SUBSCRIPTION_STATE`](crate::intent::SUBSCRIPTION_STATE), so no client of any release has had
+/// such an id.
+pub const RESTORE_JOURNALS: &str = "__ds/restore/";
 
 /// One step in restoring a session from an export or an archive.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -154,6 +159,26 @@ impl RestoredPart {
         ensure(self.extras.is_sound(), "its origin has no id")?;
         let times = [created_at.0, self.ttl_from.0, self.part.last_at];
         ensure(times.iter().all(|time| *time < NUMBER_MAX), "its times are too late")
+    }
+
+    /// Checks that it fits into a request, that it leaves room to count on, and that its session
+    /// can be read from a disk again. [`RestoredPart::check`] cannot do that, since it also decides
+    /// which entries of a log are valid.
+    ///
+    /// # Errors
+    /// Why a server refuses the part.
+    pub fn check_ranges(&self) -> Result<(), String> {
+        let RestoredPart { part, extras, .. } = self;
+        let texts = part.events.iter().map(|event| event.len()).sum::<usize>() + part.text_bytes();
+        ensure(texts <= RECORD_BYTES_MAX, "a part of it is too large")?;
+        let made = part.made.iter().flat_map(|made| [made.created_at, made.updated_at]);
+        ensure(made.chain([part.last_at]).all(|time| time < NUMBER_MAX), "its times are too late")?;
+
+        let Some(fork) = extras.stream.as_ref().and_then(|stream| stream.fork.as_ref()) else {
+            return Ok(());
+        };
+        ensure(fork.seq.0 < NUMBER_MAX, "its fork begins too late")?;
+        ensure(fork.ancestors.iter().all(|id| !id.as_str().is_empty()), "its origin has no id")
     }
 }
 

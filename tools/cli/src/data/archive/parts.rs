@@ -61,6 +61,7 @@ impl<'a> SessionParts<'a> {
         } = self;
         let mut pass = |part: Part| -> Result<bool, E> {
             part.restored.check(part.created_at)?;
+            part.restored.check_ranges()?;
             take(part)
         };
         // The record stands for its events. Of those, the server's last one is sent for comparison.

@@ -23,6 +23,7 @@ use model::api::SessionRow;
 use model::ending::NumberedLife;
 use model::error::Fatal;
 use model::ids::{ArchiveId, Micros, SessionId};
+use model::intent::Restrictions;
 use model::limits::RUN_TTL_SECONDS_MAX;
 use net::PositionQuery;
 
@@ -33,9 +34,9 @@ use crate::base::parallel::{READERS, join};
 use crate::base::progress::Progress;
 use crate::base::text::escaped;
 use crate::data::export_format::GivenArchive;
-use crate::data::import::{CutRuns, Marks, Sender, Sum, Target};
+use crate::data::import::{CutRuns, Marks, Sender, Sent, Target};
 use crate::operate::ops::LocalServer;
-use reader::Listed;
+pub(crate) use reader::Listed;
 
 /// Threads that attach, each with one batch in flight.
 const ATTACHERS: usize = 4;
@@ -78,12 +79,14 @@ pub(crate) struct Restore {
 
 /// What the threads of a restore share.
 #[derive(Debug)]
-struct Restoring<'a> {
+pub(crate) struct Restoring<'a> {
     source: &'a GivenArchive,
-    target: Target,
+    target: &'a Target,
     marks: Marks<'a>,
     progress: Progress,
     run_wait_seconds: u32,
+    /// The archive to attach, once the server has said whether it owns that.
+    attached: OnceLock<Option<ArchiveId>>,
     /// Sessions that cannot be read from the archive.
     damaged: AtomicU64,
     /// Sessions whose records count events that the archive lacks.
@@ -105,7 +108,7 @@ impl Restore {
         let named = self.sessions.into_iter().map(|id| SessionId::new(id).ok_or_else(empty));
         let named: Vec<SessionId> = named.collect::<Result<_, _>>()?;
         // A chosen `created_at` would hide them.
-        let (restrictions, copies) = source.restrictions();
+        let restrictions = source.restrictions();
         for session in &named {
             super::choose(&source.browser, session, self.created_at)?;
         }
@@ -114,75 +117,111 @@ impl Restore {
                 output::note(&refused.to_string());
             }
         }
-        let restoring = Restoring {
-            source,
-            target: Target::new(self.server.console()?, self.deleted),
-            marks: Marks::of_restore(source),
-            progress: Progress::new("restore"),
-            run_wait_seconds: self.run_wait,
-            damaged: AtomicU64::new(0),
-            short: AtomicU64::new(0),
-            attached_runs: AtomicU64::new(0),
-            has_partial_fork: AtomicBool::new(false),
-            expired: Mutex::default(),
-            active_at: AtomicU64::new(0),
-        };
+        let target = &Target::new(self.server.console()?, self.deleted);
+        let restoring = Restoring::new(source, target, Marks::of_restore(source), self.run_wait);
         if self.take_over {
             restoring.claimant().take_over()?;
         }
-        named.iter().try_for_each(|session| restoring.discard_if_damaged(session))?;
-        let attached = OnceLock::new();
-        if self.all {
-            restoring.restore_copies(copies, &attached)?;
-        }
-        restoring.target.restrict(&restrictions)?;
-        let (mut listed, mut senders) =
-            restoring.restore((!self.all).then_some(named), &attached)?;
-        for named in std::mem::take(&mut listed.last) {
-            if !named.is_empty() && restoring.target.failure().is_none() {
-                senders.extend(restoring.restore(Some(named), &attached)?.1);
+        let mut restorable = Vec::new();
+        for session in named {
+            match restoring.discard_if_damaged(&session)? {
+                Ok(()) => restorable.push(session),
+                Err(why) => restoring.skip_damaged(&session, &why)?,
             }
         }
-        let (mut sum, mut cut_runs) = (Sum::default(), CutRuns::default());
-        for sender in senders {
-            sum.add(sender.sum);
-            cut_runs.append(sender.cut_runs);
+        let (mut listed, mut sent) =
+            restoring.sessions((!self.all).then_some(restorable), restrictions)?;
+        sent.add(restoring.subscriptions(&mut listed)?);
+        output::line(&sent.sum.to_string())?;
+        match restoring.end_runs(sent.cut_runs)? {
+            0 => {}
+            count => output::note(&format!(
+                "{count} runs were cut off; they end as lost after {} s, unless `import` \
+                 continues them",
+                self.run_wait
+            )),
         }
-        output::line(&sum.to_string())?;
-        if let short @ 1.. = restoring.short.load(Ordering::Relaxed) {
-            output::note(&format!(
-                "the archive lacks the newest events of {short} sessions; a backup may have them"
-            ));
-        }
-        restoring.end_runs(cut_runs)?;
-        if let Some(failure) = restoring.target.failure() {
+        if let Some(failure) = target.failure() {
             return Err(failure.clone());
         }
+        if self.all {
+            target.open_gate()?;
+        }
         listed.complete()?;
-        let damaged = restoring.damaged.load(Ordering::Relaxed) + listed.damaged as u64;
+        let damaged = restoring.damaged.load(Ordering::Relaxed) + listed.damaged.len() as u64;
         if 0 < damaged {
             let text =
                 format!("{damaged} sessions were not restored: they are damaged in the archive");
             return Err(Failure::new(Fatal::Corruption, text));
         }
-        sum.complete()?;
+        sent.sum.complete()?;
         if self.all {
-            let expired = restoring.erasable_expired();
-            restoring.clean_up(&[listed.keepers, expired].concat())?;
+            restoring.clean_up(listed, &[])?;
             restoring.await_recheck()?;
         }
         Ok(())
     }
 }
 
-impl Restoring<'_> {
+impl<'a> Restoring<'a> {
+    pub(crate) fn new(
+        source: &'a GivenArchive,
+        target: &'a Target,
+        marks: Marks<'a>,
+        run_wait_seconds: u32,
+    ) -> Restoring<'a> {
+        Restoring {
+            source,
+            target,
+            marks,
+            progress: Progress::new("restore"),
+            run_wait_seconds,
+            attached: OnceLock::new(),
+            damaged: AtomicU64::new(0),
+            short: AtomicU64::new(0),
+            attached_runs: AtomicU64::new(0),
+            has_partial_fork: AtomicBool::new(false),
+            expired: Mutex::default(),
+            active_at: AtomicU64::new(0),
+        }
+    }
+
+    /// Restores the archive's [restrictions](GivenArchive::restrictions), and then the named
+    /// sessions, or all but the subscriptions. A failure of a thread is left in the target.
+    pub(crate) fn sessions(
+        &self,
+        named: Option<Vec<SessionId>>,
+        (restrictions, copies): (Restrictions, Vec<SessionId>),
+    ) -> Result<(Listed, Sent), Failure> {
+        if named.is_none() {
+            self.restore_copies(copies)?;
+        }
+        self.target.restrict(&restrictions)?;
+        let restored = self.restore(named)?;
+        if let short @ 1.. = self.short.load(Ordering::Relaxed) {
+            output::note(&format!(
+                "the archive lacks the newest events of {short} sessions; a backup may have them"
+            ));
+        }
+        Ok(restored)
+    }
+
+    /// Restores the subscriptions, which begin to deliver at once.
+    pub(crate) fn subscriptions(&self, listed: &mut Listed) -> Result<Sent, Failure> {
+        let mut sent = Sent::default();
+        for named in std::mem::take(&mut listed.last) {
+            if !named.is_empty() && self.target.failure().is_none() {
+                let (late, more) = self.restore(Some(named))?;
+                listed.damaged.extend(late.damaged);
+                sent.add(more);
+            }
+        }
+        Ok(sent)
+    }
+
     /// Restores the sessions that carry restrictions into the archive, so that the cluster
     /// continues them. A cluster with another archive may have its own under the same ids.
-    fn restore_copies(
-        &self,
-        ids: Vec<SessionId>,
-        attached: &OnceLock<Option<ArchiveId>>,
-    ) -> Result<(), Failure> {
+    fn restore_copies(&self, ids: Vec<SessionId>) -> Result<(), Failure> {
         for id in ids {
             let Some(row) = self.source.browser.session(&id).map_err(Failure::failed)? else {
                 continue;
@@ -190,25 +229,27 @@ impl Restoring<'_> {
             let query = PositionQuery { session: id.as_str().to_owned(), created_at: None };
             let found = self.target.positions(&[query])?.pop().and_then(|position| position.found);
             if found.is_none_or(|found| found.created_at == row.created_at.0) {
-                self.restore(Some(vec![id]), attached)?;
+                self.restore(Some(vec![id]))?;
             }
         }
         Ok(())
     }
 
     /// Has a single node give up a session whose record it cannot read. That may lose events, so
-    /// the operator must name the session.
-    fn discard_if_damaged(&self, session: &SessionId) -> Result<(), Failure> {
+    /// the operator must name the session. The inner error says why the archive cannot replace it.
+    fn discard_if_damaged(&self, session: &SessionId) -> Result<Result<(), String>, Failure> {
         if !self.target.damaged(session, None)? {
-            return Ok(());
+            return Ok(Ok(()));
         }
-        let known = self.source.browser.known_session(session);
-        let unrestorable = |why| {
-            let text = format!("session {session} is damaged on the server, and {why}");
-            Failure::new(Fatal::Corruption, escaped(&text))
+        let known = match self.source.browser.known_session(session) {
+            Ok(Some(known)) => known,
+            Ok(None) => {
+                return Ok(Err("it is damaged on the server, and the archive lacks it".to_owned()));
+            }
+            Err(why) => {
+                return Ok(Err(format!("it is damaged on the server, and in the archive: {why}")));
+            }
         };
-        let known = known.map_err(|why| unrestorable(format!("in the archive: {why}")))?;
-        let known = known.ok_or_else(|| unrestorable("the archive lacks it".to_owned()))?;
         if self.target.damaged(session, Some(&known))? {
             output::note(&escaped(&format!(
                 "session {session} is damaged on the server, and is replaced by the archive's copy \
@@ -216,21 +257,15 @@ impl Restoring<'_> {
                 known.last_seq
             )));
         }
-        Ok(())
+        Ok(Ok(()))
     }
 
-    /// Runs the threads. A failure of one of them is left in `target`. `known` remembers the
-    /// archive to attach.
-    fn restore(
-        &self,
-        named: Option<Vec<SessionId>>,
-        known: &OnceLock<Option<ArchiveId>>,
-    ) -> Result<(Listed, Vec<Sender<'_>>), Failure> {
+    /// Runs the threads. A failure of one of them is left in `target`.
+    fn restore(&self, named: Option<Vec<SessionId>>) -> Result<(Listed, Sent), Failure> {
         thread::scope(|scope| {
             let (to_attachers, batches) = sync_channel(WAITING_BATCHES);
             let reader = scope.spawn(move || self.read(named, &to_attachers));
-            let attached = known.get().copied().map_or_else(|| self.archive_to_attach(), Ok)?;
-            known.get_or_init(|| attached);
+            let attached = self.attached()?;
             let (to_copiers, copies) = sync_channel(READERS);
             // A queue closes when its last thread ends, which releases the threads that fill it.
             let (batches, copies) = (Arc::new(Mutex::new(batches)), Arc::new(Mutex::new(copies)));
@@ -256,8 +291,16 @@ impl Restoring<'_> {
             }
             drop((batches, copies, to_copiers));
             let (listed, sender) = join(reader);
-            Ok((listed, threads.into_iter().map(join).chain([sender]).collect()))
+            let mut sent = sender.sent;
+            threads.into_iter().for_each(|thread| sent.add(join(thread).sent));
+            Ok((listed, sent))
         })
+    }
+
+    /// See [`Restoring::archive_to_attach`]. Only the first call asks the server.
+    pub(crate) fn attached(&self) -> Result<Option<ArchiveId>, Failure> {
+        let attached = self.attached.get().copied().map_or_else(|| self.archive_to_attach(), Ok)?;
+        Ok(*self.attached.get_or_init(|| attached))
     }
 
     /// Takes items from a queue, until it is closed or any thread has failed.
@@ -277,7 +320,7 @@ impl Restoring<'_> {
     }
 
     fn sender(&self) -> Sender<'_> {
-        Sender::new(&self.target, &self.marks, &self.progress, "restored")
+        Sender::new(self.target, &self.marks, &self.progress, "restored")
     }
 
     /// Reports and remembers a session if it has expired. Returns whether it has.
@@ -300,25 +343,25 @@ impl Restoring<'_> {
     ///
     /// # Errors
     /// If the whole archive is unavailable.
-    fn skip_damaged(&self, session: &SessionId, why: &str) -> Result<(), Failure> {
+    fn note_damaged(&self, session: &SessionId, why: &str) -> Result<String, Failure> {
+        let damage = format!("session {session}: {why}");
         if self.source.browser.id().is_err() {
-            return Err(Failure::new(Fatal::Corruption, format!("session {session}: {why}")));
+            return Err(Failure::new(Fatal::Corruption, damage));
         }
-        output::note(&format!("session {session}: {why}; the session was not restored"));
+        output::note(&format!("{damage}; the session was not restored"));
+        Ok(damage)
+    }
+
+    /// The same, and counts the session.
+    fn skip_damaged(&self, session: &SessionId, why: &str) -> Result<(), Failure> {
+        self.note_damaged(session, why)?;
         self.damaged.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
-    fn end_runs(&self, cut_runs: CutRuns) -> Result<(), Failure> {
-        let wait = self.run_wait_seconds;
-        let ended = cut_runs.end(&self.target, None, wait)?;
-        match ended + self.attached_runs.load(Ordering::Relaxed) {
-            0 => {}
-            count => output::note(&format!(
-                "{count} runs were cut off; they end as lost after {wait} s, unless `import` \
-                 continues them"
-            )),
-        }
-        Ok(())
+    /// Has these runs end as lost. Returns how many do, with those of the attached sessions.
+    pub(crate) fn end_runs(&self, cut_runs: CutRuns) -> Result<u64, Failure> {
+        let ended = cut_runs.end(self.target, None, self.run_wait_seconds)?;
+        Ok(ended + self.attached_runs.load(Ordering::Relaxed))
     }
 }

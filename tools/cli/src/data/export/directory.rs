@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use archive::Redactions;
 use model::ending::NumberedLife;
-use model::error::Fatal;
 use model::ids::{ArchiveId, Micros, Seq};
 use model::life::Life;
 use model::redaction::redact;
@@ -13,7 +12,6 @@ use node::storage::offline::OfflineShard;
 use shard::offline::{StoredSession, StoredSessions};
 
 use crate::base::failure::Failure;
-use crate::base::text::escaped;
 use crate::data::export_format::{ArchivedSession, GivenArchive};
 
 /// Why a session's events cannot be read.
@@ -75,8 +73,9 @@ impl Directory<'_> {
         let missing =
             |seq| Unreadable::Damaged(format!("event {seq} is missing in this directory"));
         let stored = |seq, json: &[u8], each: &mut Each<'_>| {
-            let json = std::str::from_utf8(json);
-            each(seq, &one_line(json.map_err(|error| damaged(session, &error.to_string()))?))
+            let no_text = |error| Unreadable::Damaged(format!("event {seq}: {error}"));
+            let json = std::str::from_utf8(json).map_err(no_text)?;
+            each(seq, &one_line(json)).map_err(Unreadable::Failed)
         };
         let mut next = Seq(1);
         while next <= until {
@@ -190,8 +189,4 @@ pub(super) fn one_line(json: &str) -> Cow<'_, str> {
         return Cow::Borrowed(json);
     }
     Cow::Owned(json.replace(['\n', '\r'], " "))
-}
-
-pub(super) fn damaged(session: &StoredSession<'_>, what: &str) -> Failure {
-    Failure::new(Fatal::Corruption, escaped(&format!("session {}: {what}", session.id)))
 }

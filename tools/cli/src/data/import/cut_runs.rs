@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use archive::Browser;
 use model::history::{CutRun, RestoreStep};
-use model::ids::Micros;
+use model::ids::{Micros, SessionId};
 use model::life::Life;
 
 use super::Target;
@@ -19,16 +19,29 @@ use crate::operate::ops::Imported;
 pub(crate) struct CutRuns(BTreeMap<Life, CutRun>);
 
 impl CutRuns {
-    pub(super) fn add(&mut self, created_at: Micros, cut: CutRun) {
+    pub(crate) fn add(&mut self, created_at: Micros, cut: CutRun) {
         let life = Life { session: cut.session.clone(), created_at };
-        if self.0.get(&life).is_none_or(|known| known.last_seq < cut.last_seq) {
-            self.0.insert(life, cut);
-        }
+        let (mut longer, shorter) = match self.0.remove(&life) {
+            Some(known) if known.last_seq >= cut.last_seq => (known, Some(cut)),
+            known => (cut, known),
+        };
+        // An archive without the session's record lacks this event.
+        let on_lost = shorter.filter(|it| it.run == longer.run).and_then(|it| it.on_lost);
+        longer.on_lost = longer.on_lost.take().or(on_lost);
+        self.0.insert(life, longer);
     }
 
-    /// Adds those of another sender, which has other sessions.
-    pub(crate) fn append(&mut self, mut other: CutRuns) {
-        self.0.append(&mut other.0);
+    pub(crate) fn append(&mut self, other: CutRuns) {
+        other.into_runs().for_each(|(created_at, cut)| self.add(created_at, cut));
+    }
+
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&SessionId) -> bool) {
+        self.0.retain(|life, _| is_kept(&life.session));
+    }
+
+    /// Each run, and when its session was created.
+    pub(crate) fn into_runs(self) -> impl Iterator<Item = (Micros, CutRun)> {
+        self.0.into_iter().map(|(life, cut)| (life.created_at, cut))
     }
 
     /// Has the server end each run as lost after `wait_seconds`, unless `archive` or the server's
@@ -51,7 +64,7 @@ impl CutRuns {
                 }
                 Some(Ok(_)) | None => {
                     let step = RestoreStep::EndRun(CutRun { wait_seconds, ..cut });
-                    target.end_run(life.created_at, step)?
+                    target.end_run(life.created_at, step)?.map_err(|refused| refused.why)
                 }
             };
             match outcome {

@@ -2,6 +2,7 @@
 //! marks keep a backup from bringing deleted sessions and redacted text back.
 
 use std::collections::{BTreeMap, HashSet};
+use std::fmt;
 use std::sync::OnceLock;
 
 use archive::Redactions;
@@ -15,12 +16,21 @@ use crate::base::failure::Failure;
 use crate::base::output;
 use crate::data::export_format::GivenArchive;
 
+/// Decides about a life, with its generation, before its first part is sent.
+pub(crate) trait Admission: Sync + fmt::Debug {
+    /// # Errors
+    /// If the server takes no requests.
+    fn admits(&self, life: &Life, generation: u64) -> Result<bool, Failure>;
+}
+
 /// The marks of the command's archive and of the server's, read when they are first needed.
 #[derive(Debug)]
 pub(crate) struct Marks<'a> {
     given: Option<&'a GivenArchive>,
     /// Whether the sessions come from `given`, which offers no marked life.
     is_source: bool,
+    /// Only `restore` has one.
+    admission: Option<&'a dyn Admission>,
     lives: OnceLock<Result<Lives, Failure>>,
 }
 
@@ -32,11 +42,21 @@ struct Lives {
 
 impl<'a> Marks<'a> {
     pub(crate) fn of_import(given: Option<&'a GivenArchive>) -> Marks<'a> {
-        Marks { given, is_source: false, lives: OnceLock::new() }
+        Marks { given, is_source: false, admission: None, lives: OnceLock::new() }
     }
 
     pub(crate) fn of_restore(source: &'a GivenArchive) -> Marks<'a> {
-        Marks { given: Some(source), is_source: true, lives: OnceLock::new() }
+        Marks { given: Some(source), is_source: true, admission: None, lives: OnceLock::new() }
+    }
+
+    /// For `restore`, which also fails if it cannot read the marks of the given archive.
+    pub(crate) fn with_admission(self, admission: &'a dyn Admission) -> Marks<'a> {
+        Marks { admission: Some(admission), ..self }
+    }
+
+    /// See [`Admission::admits`].
+    pub(super) fn admits(&self, life: &Life, generation: u64) -> Result<bool, Failure> {
+        self.admission.map_or(Ok(true), |admission| admission.admits(life, generation))
     }
 
     /// # Errors
@@ -87,6 +107,10 @@ impl<'a> Marks<'a> {
                         .deleted
                         .extend(deletions.iter().map(|mark| MarkedLife::of(&mark.incarnation)));
                     lives.redacted = Redactions::by_incarnation(redactions);
+                }
+                Err(why) if self.admission.is_some() => {
+                    let text = format!("cannot read the marks of the archive ({})", given.place);
+                    return Err(Failure::failed(format!("{text}: {why}")));
                 }
                 Err(why) => unread(&given.place, &why.to_string()),
             }

@@ -10,12 +10,13 @@ use model::life::Life;
 use model::limits::RUN_TTL_SECONDS_MAX;
 use net::MarkedLife;
 
-use super::{CutRuns, Marks, Outcome, Part, Target};
+use super::{CutRuns, Marks, Outcome, Part, Refused, Target};
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::base::progress::Progress;
 use crate::base::text::escaped;
 use crate::data::export_format::now;
+use crate::data::shortfall::Shortfall;
 use crate::operate::ops::Imported;
 
 /// Sends parts of sessions in order.
@@ -28,8 +29,15 @@ pub(crate) struct Sender<'a> {
     verb: &'static str,
     /// The session of the last part.
     current: Current,
+    pub(crate) sent: Sent,
+}
+
+/// What became of the sessions of one or more senders.
+#[derive(Debug, Default)]
+pub(crate) struct Sent {
     pub(crate) sum: Sum,
     pub(crate) cut_runs: CutRuns,
+    pub(crate) shortfalls: Vec<Shortfall>,
 }
 
 /// A session whose parts are being sent.
@@ -51,6 +59,8 @@ struct Current {
 struct Transfer {
     session: SessionId,
     created_at: Micros,
+    /// The source's last event, if it is known.
+    last_seq: Option<Seq>,
     current: Current,
     is_last: bool,
     record: Option<Box<[u8]>>,
@@ -64,6 +74,8 @@ pub(crate) struct Sum {
     attached: u64,
     known: u64,
     differing: u64,
+    /// Sessions that the server cannot take for another reason than their ids.
+    refused: u64,
     /// Deleted sessions, and those that have expired.
     over: u64,
     /// Lines of chats that cannot be read.
@@ -77,8 +89,8 @@ impl<'a> Sender<'a> {
         progress: &'a Progress,
         verb: &'static str,
     ) -> Sender<'a> {
-        let (current, sum, cut_runs) = Default::default();
-        Sender { target, marks, progress, verb, current, sum, cut_runs }
+        let (current, sent) = Default::default();
+        Sender { target, marks, progress, verb, current, sent }
     }
 
     /// Sends the next part. Returns false if its session is left out.
@@ -125,24 +137,24 @@ impl<'a> Sender<'a> {
 
     /// Counts a session that the server has whole.
     pub(crate) fn count_whole(&mut self, is_new: bool, created_at: Micros, cut: Option<CutRun>) {
-        self.sum.imported += u64::from(is_new);
-        self.sum.known += u64::from(!is_new);
+        self.sent.sum.imported += u64::from(is_new);
+        self.sent.sum.known += u64::from(!is_new);
         self.progress.add(1, 0);
         if let Some(cut) = cut {
-            self.cut_runs.add(created_at, cut);
+            self.sent.cut_runs.add(created_at, cut);
         }
     }
 
     /// Counts a new session with this many events, of which some or all stay in the archive.
     pub(crate) fn count_attached(&mut self, events: u64) {
-        self.sum.imported += 1;
-        self.sum.attached += 1;
+        self.sent.sum.imported += 1;
+        self.sent.sum.attached += 1;
         self.progress.add(1, events);
     }
 
     /// Counts a session that stays deleted or expired.
     pub(crate) fn count_over(&mut self) {
-        self.sum.over += 1;
+        self.sent.sum.over += 1;
         self.progress.add(1, 0);
     }
 
@@ -163,7 +175,7 @@ impl<'a> Sender<'a> {
         let current =
             if part.is_first { self.begin(&part)? } else { std::mem::take(&mut self.current) };
         part.mask(&current.redactions);
-        let Part { created_at, mut restored, record, cut_run, .. } = part;
+        let Part { created_at, mut restored, record, cut_run, unchanged_seq, .. } = part;
         let (session, is_last) = (restored.part.session.clone(), restored.part.is_last);
         if !current.is_left_out {
             self.progress.add(0, restored.part.events.len() as u64);
@@ -175,7 +187,9 @@ impl<'a> Sender<'a> {
         restored.part.is_last &= record.is_none();
         restored.extras.generation = current.generation;
         let record = record.filter(|_| is_sent);
-        let transfer = Transfer { session, created_at, current, is_last, record, cut_run };
+        let last_seq = Some(unchanged_seq).filter(|seq| *seq > Seq(0));
+        let transfer =
+            Transfer { session, created_at, last_seq, current, is_last, record, cut_run };
         Ok((transfer, is_sent.then_some(restored)))
     }
 
@@ -199,10 +213,14 @@ impl<'a> Sender<'a> {
             }
             current.generation = self.marks.next_generation(&life)?;
         }
+        if !self.marks.admits(&life, generation)? {
+            self.count_over();
+            return Ok(current);
+        }
         current.is_left_out = false;
         current.redactions = self.marks.redactions(self.target, &life)?;
         if part.restored.part.next() <= part.unchanged_seq.0 {
-            let found = self.target.find(session, created_at)?;
+            let found = self.target.find_readable(session, created_at)?;
             current.known_seq = part.unchanged_seq.min(Seq(found.map_or(0, |it| it.last_seq)));
         }
         Ok(current)
@@ -216,10 +234,15 @@ impl<'a> Sender<'a> {
                 transfer.current.is_left_out = true;
                 self.count_over();
             }
-            Err(why) => {
-                self.note(&transfer.session, &why);
+            Err(Refused { why, is_taken }) => {
+                let Transfer { session, created_at, last_seq, .. } = &*transfer;
+                self.note(session, &why);
+                // Another history may be just as long.
+                let last_seq = last_seq.filter(|_| !is_taken);
+                self.sent.shortfalls.push(Shortfall::new(session, *created_at, last_seq, &why));
                 transfer.current.is_left_out = true;
-                self.sum.differing += 1;
+                self.sent.sum.differing += u64::from(is_taken);
+                self.sent.sum.refused += u64::from(!is_taken);
                 self.progress.add(1, 0);
             }
         }
@@ -247,12 +270,21 @@ impl Transfer {
     }
 }
 
+impl Sent {
+    pub(crate) fn add(&mut self, other: Sent) {
+        self.sum.add(other.sum);
+        self.cut_runs.append(other.cut_runs);
+        self.shortfalls.extend(other.shortfalls);
+    }
+}
+
 impl Sum {
-    pub(crate) fn add(&mut self, other: Sum) {
+    fn add(&mut self, other: Sum) {
         self.imported += other.imported;
         self.attached += other.attached;
         self.known += other.known;
         self.differing += other.differing;
+        self.refused += other.refused;
         self.over += other.over;
         self.invalid += other.invalid;
     }
@@ -262,6 +294,7 @@ impl Sum {
     pub(crate) fn complete(self) -> Result<(), Failure> {
         let causes = [
             (self.differing, "sessions were not imported: other sessions have their ids"),
+            (self.refused, "sessions were not imported: the server refused them"),
             (self.invalid, "lines were not imported: they are invalid"),
         ];
         let causes = causes.into_iter().filter(|(count, _)| 0 < *count);
@@ -272,9 +305,14 @@ impl Sum {
 
 impl fmt::Display for Sum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Sum { imported, attached, known, differing, over, invalid } = self;
+        let Sum { imported, attached, known, differing, refused, over, invalid } = self;
         write!(f, "imported={imported} already_there={known} differing={differing}")?;
-        let rare = [("deleted_or_expired", over), ("attached", attached), ("invalid", invalid)];
+        let rare = [
+            ("deleted_or_expired", over),
+            ("attached", attached),
+            ("refused", refused),
+            ("invalid", invalid),
+        ];
         let mut rare = rare.into_iter().filter(|(_, count)| 0 < **count);
         rare.try_for_each(|(name, count)| write!(f, " {name}={count}"))
     }

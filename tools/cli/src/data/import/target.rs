@@ -12,6 +12,7 @@ use model::ids::{Micros, SessionId};
 use model::intent::{CallerAction, CallerName, Restrictions};
 use model::json::Json;
 use model::life::Life;
+use model::limits::RECORD_BYTES_MAX;
 use model::reconcile::KnownSession;
 use net::{FoundSession, MarkedLife, MarkedRange, Position, PositionQuery};
 use serde_json::Value;
@@ -35,11 +36,28 @@ const PASSING: [Code; 4] =
     [Code::RaftTimeout, Code::RaftUnavailable, Code::EventStoreBackpressure, Code::Unauthorized];
 /// The refusals of a session whose id is taken.
 const TAKEN: [Code; 3] = [Code::SessionExists, Code::SessionImporting, Code::IdInUse];
+/// The other refusals that concern one session: its content is invalid, the server cannot read what
+/// it has of it, or it was deleted meanwhile.
+const OF_SESSION: [Code; 5] = [
+    Code::InvalidParameter,
+    Code::PayloadTooLarge,
+    Code::ArchiveReadUnavailable,
+    Code::EventGapDetected,
+    Code::SessionNotFound,
+];
 
 /// The server's response to one command.
 type Reply = Result<Imported, ConsoleError>;
-/// What became of a command, or why it conflicts with an existing session.
-pub(crate) type Outcome = Result<Imported, String>;
+/// What became of a command.
+pub(crate) type Outcome = Result<Imported, Refused>;
+
+/// Why the server does not take one session. It may still take the others.
+#[derive(Debug)]
+pub(crate) struct Refused {
+    pub(super) why: String,
+    /// Whether another session or history has its id.
+    pub(super) is_taken: bool,
+}
 
 /// The server that all threads of a command use. A method fails if the server takes no requests.
 #[derive(Debug)]
@@ -90,6 +108,11 @@ impl Target {
         }
         let status = self.request(Console::status).map_err(|error| self.failed(error))?;
         Ok(*self.takes_tokens.get_or_init(|| status["takes_tokens"] == true))
+    }
+
+    /// Lets clients into a new cluster.
+    pub(crate) fn open_gate(&self) -> Result<(), Failure> {
+        self.request(Console::open).map(drop).map_err(|error| self.failed(error))
     }
 
     /// Whether a node still reports sessions of its archive as not restored.
@@ -143,6 +166,31 @@ impl Target {
         self.request(|console| console.positions(queries)).map_err(|error| self.failed(error))
     }
 
+    /// The same for sessions that are about to be sent. If the server cannot read one of them, all
+    /// count as missing: it compares whatever it gets, and then refuses only that one.
+    pub(crate) fn readable_positions(
+        &self,
+        queries: &[PositionQuery],
+    ) -> Result<Vec<Position>, Failure> {
+        match self.request(|console| console.positions(queries)) {
+            Err(error) if is(&error, &[Code::ArchiveReadUnavailable]) => {
+                Ok(vec![Position::default(); queries.len()])
+            }
+            positions => positions.map_err(|error| self.failed(error)),
+        }
+    }
+
+    /// Like [`Target::find`], but see [`Target::readable_positions`].
+    pub(crate) fn find_readable(
+        &self,
+        session: &SessionId,
+        created_at: Micros,
+    ) -> Result<Option<FoundSession>, Failure> {
+        let query = PositionQuery { session: session.as_str().to_owned(), created_at: None };
+        let found = self.readable_positions(&[query])?.pop().and_then(|position| position.found);
+        Ok(found.filter(|found| found.created_at == created_at.0))
+    }
+
     /// See [`Console::damaged`].
     pub(crate) fn damaged(
         &self,
@@ -170,7 +218,7 @@ impl Target {
     ) -> Result<Vec<Outcome>, Failure> {
         let encode = |(created_at, part)| command(created_at, RestoreStep::Part(Box::new(part)));
         let replies = self.import_all(&parts.into_iter().map(encode).collect::<Vec<_>>())?;
-        replies.into_iter().map(|reply| self.judge(reply, &TAKEN)).collect()
+        replies.into_iter().map(|reply| self.judge(reply)).collect()
     }
 
     /// The same for the records of sessions whose events the server has compared.
@@ -181,7 +229,7 @@ impl Target {
         let judge = |reply| match reply {
             // The session is complete, and at least as new as the record.
             Err(error) if is(&error, &[Code::SessionExists]) => Ok(Ok(Imported::Known)),
-            reply => self.judge(reply, &TAKEN),
+            reply => self.judge(reply),
         };
         self.import_all(&attach_commands(records))?.into_iter().map(judge).collect()
     }
@@ -189,7 +237,7 @@ impl Target {
     /// Creates different sessions concurrently. Returns an outcome for each, in order.
     pub(crate) fn attach(&self, sessions: Vec<(Micros, Attach)>) -> Result<Vec<Outcome>, Failure> {
         let replies = self.import_batch(&attach_commands(sessions))?;
-        replies.into_iter().map(|reply| self.judge(reply, &TAKEN)).collect()
+        replies.into_iter().map(|reply| self.judge(reply)).collect()
     }
 
     /// Returns whether a run was ended, or why it stays open.
@@ -198,8 +246,7 @@ impl Target {
         created_at: Micros,
         step: RestoreStep,
     ) -> Result<Outcome, Failure> {
-        let open = [Code::SessionImporting, Code::InvalidParameter];
-        self.judge(self.import(&command(created_at, step)), &open)
+        self.judge(self.import(&command(created_at, step)))
     }
 
     /// See [`Console::erase`]. Returns `None` if the server does not have the life.
@@ -245,9 +292,15 @@ impl Target {
         let mut left: Vec<_> = commands.iter().map(Command::to_bytes).enumerate().collect();
         let (mut decided, mut accepted) = (Vec::new(), Instant::now());
         while !left.is_empty() {
-            let commands: Vec<&[u8]> = left.iter().map(|(_, bytes)| &bytes[..]).collect();
-            let replies = self.request(|console| console.import_batch(&commands));
-            let replies = replies.map_err(|error| self.failed(error))?;
+            let encoded: Vec<&[u8]> = left.iter().map(|(_, bytes)| &bytes[..]).collect();
+            let replies = self.request(|console| console.import_batch(&encoded));
+            let replies = match replies {
+                // One invalid command makes the server refuse the whole request.
+                Err(error) if is(&error, &OF_SESSION) => {
+                    left.iter().map(|(index, _)| self.import(&commands[*index])).collect()
+                }
+                replies => replies.map_err(|error| self.failed(error))?,
+            };
             for ((index, bytes), reply) in std::mem::take(&mut left).into_iter().zip(replies) {
                 match reply {
                     Err(error) if self.is_retried(&error, accepted) => left.push((index, bytes)),
@@ -268,14 +321,23 @@ impl Target {
     }
 
     fn import(&self, command: &Command) -> Reply {
+        // The server may close the connection instead of reading such a request.
+        if command.to_bytes().len() > RECORD_BYTES_MAX {
+            let code = Code::PayloadTooLarge.name().to_owned();
+            let text = format!("a part of it exceeds {RECORD_BYTES_MAX} bytes");
+            return Err(ConsoleError::Refused { code, text, passes: false });
+        }
         self.request(|console| console.import(command, self.takes_deleted))
     }
 
     /// Separates refusals that concern one session from failures that end the command.
-    fn judge(&self, outcome: Reply, of_session: &[Code]) -> Result<Outcome, Failure> {
+    fn judge(&self, outcome: Reply) -> Result<Outcome, Failure> {
         match outcome {
             Ok(imported) => Ok(Ok(imported)),
-            Err(error) if is(&error, of_session) => Ok(Err(Failure::from(error).to_string())),
+            Err(error) if is(&error, &TAKEN) || is(&error, &OF_SESSION) => {
+                let is_taken = is(&error, &TAKEN);
+                Ok(Err(Refused { why: Failure::from(error).to_string(), is_taken }))
+            }
             Err(error) => Err(self.failed(error)),
         }
     }

@@ -46,7 +46,8 @@ impl Restoring<'_> {
             session: it.row.id.as_str().to_owned(),
             created_at: None,
         };
-        let positions = self.target.positions(&batch.iter().map(query).collect::<Vec<_>>())?;
+        let positions =
+            self.target.readable_positions(&batch.iter().map(query).collect::<Vec<_>>())?;
         let (mut request, mut rest) = (Request::default(), Vec::new());
         for (session, position) in batch.into_iter().zip(positions) {
             let recorded = session.packed.as_ref().and_then(|it| Recorded::read(&it.record).ok());

@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 
 use archive::ArchiveError;
 use model::ending::NumberedLife;
+use model::life::Life;
 use net::{IMPORT_BATCH_SESSIONS_MAX, PositionQuery};
 
 use super::ownership::Access;
-use super::{RUN_WAIT_SECONDS, Restoring};
+use super::{Listed, RUN_WAIT_SECONDS, Restoring};
 use crate::base::failure::Failure;
 use crate::base::{output, parallel};
 use crate::data::export_format::now;
@@ -26,7 +27,7 @@ impl Restoring<'_> {
     ///
     /// This machine's clock may be wrong, so a server's clock must agree: the archive must have
     /// activity from after the expiry.
-    pub(super) fn erasable_expired(&self) -> Vec<NumberedLife> {
+    fn erasable_expired(&self) -> Vec<NumberedLife> {
         let expired = self.expired.lock().unwrap_or_else(PoisonError::into_inner);
         let (certain_until, doubt) = if self.run_wait_seconds > RUN_WAIT_SECONDS {
             (0, "a backup may have renewed them; after its import")
@@ -46,9 +47,10 @@ impl Restoring<'_> {
         certain
     }
 
-    /// Runs after every session of the archive was restored. Erases the `skipped` ones, unless the
-    /// cluster has them.
-    pub(super) fn clean_up(&self, skipped: &[NumberedLife]) -> Result<(), Failure> {
+    /// Runs after every session of the archive was restored. Erases the skipped ones and those that
+    /// another source has `deleted`, unless the cluster has them.
+    pub(crate) fn clean_up(&self, listed: Listed, deleted: &[Life]) -> Result<(), Failure> {
+        let mut skipped = [listed.leftovers, self.erasable_expired()].concat();
         let browser = &self.source.browser;
         let failed = |why: ArchiveError| {
             Failure::failed(format!(
@@ -58,6 +60,9 @@ impl Restoring<'_> {
         };
         if !self.target.archive()?.is_some_and(|server| server.is(self.source)) {
             return Ok(());
+        }
+        for found in parallel::map(deleted, |life| browser.choose(life)) {
+            skipped.extend(found.map_err(failed)?);
         }
         let mut marks = browser.all_deletions().map_err(failed)?;
         // The owner's regular sweep finishes the others.
@@ -78,7 +83,7 @@ impl Restoring<'_> {
             output::note(&format!("the archive keeps what is left of deleted sessions: {why}"));
             return Ok(());
         }
-        let unused = self.unused(skipped)?;
+        let unused = self.unused(&skipped)?;
         let erased = parallel::map(&unused, |life| browser.erase(life, now()));
         erased.into_iter().collect::<Result<(), _>>().map_err(failed)?;
         let mut unused =
@@ -89,7 +94,7 @@ impl Restoring<'_> {
     }
 
     /// Waits for the nodes' next check, before which `status` would advise another restore.
-    pub(super) fn await_recheck(&self) -> Result<(), Failure> {
+    pub(crate) fn await_recheck(&self) -> Result<(), Failure> {
         let uses_source = self.target.archive()?.is_some_and(|server| server.is(self.source));
         let began = Instant::now();
         while uses_source && began.elapsed() < RECHECK_TIMEOUT && self.target.reports_unrestored() {

@@ -15,6 +15,7 @@ use crate::base::output;
 use crate::data::archive::parts::SessionParts;
 use crate::data::export_format::{ArchivedSession, SessionState};
 use crate::data::import::Sender;
+use crate::data::shortfall::Shortfall;
 
 /// Why a copy ends early.
 #[derive(Debug)]
@@ -38,10 +39,16 @@ impl From<Failure> for Stop {
 
 impl Restoring<'_> {
     pub(super) fn copy(&self, session: Attachment, sender: &mut Sender<'_>) -> Result<(), Failure> {
-        let id = session.row.id.clone();
+        let (id, created_at) = (session.row.id.clone(), session.row.created_at);
+        // The row of a session in `v1` or PostgreSQL may not count its events.
+        let last_seq = session.packed.as_ref().map(|_| session.row.last_seq);
         match self.try_copy(session, sender) {
             Ok(()) => Ok(()),
-            Err(Stop::Unreadable(why)) => self.skip_damaged(&id, &why),
+            Err(Stop::Unreadable(why)) => {
+                let last_seq = last_seq.or_else(|| Some(self.source.browser.bounds(&id).ok()??.1));
+                sender.sent.shortfalls.push(Shortfall::new(&id, created_at, last_seq, &why));
+                self.skip_damaged(&id, &why)
+            }
             Err(Stop::Failed(failure)) => Err(failure),
         }
     }
@@ -67,7 +74,7 @@ impl Restoring<'_> {
         }
         self.check_fork(row, last);
         self.short.fetch_add(u64::from(parts.is_short), Ordering::Relaxed);
-        let found = self.target.find(&row.id, row.created_at)?;
+        let found = self.target.find_readable(&row.id, row.created_at)?;
         if found.is_some_and(|found| is_whole(&found, &state, last))
             && (is_current || !may_end_in_run(&archived)?)
         {

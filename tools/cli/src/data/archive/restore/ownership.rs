@@ -35,7 +35,7 @@ pub(crate) struct Claimant<'a> {
 
 impl Restoring<'_> {
     pub(super) fn claimant(&self) -> Claimant<'_> {
-        Claimant { source: self.source, target: &self.target }
+        Claimant { source: self.source, target: self.target }
     }
 
     /// The archive's id if its sessions are attached, and `None` if they are copied.

@@ -5,6 +5,7 @@ use std::sync::mpsc::SyncSender;
 use archive::Attachment;
 use model::ending::NumberedLife;
 use model::fork::is_keeper;
+use model::history::RESTORE_JOURNALS;
 use model::ids::SessionId;
 use model::intent::{FEED_FIRST_LEAF, FEED_STATE, RESTRICTION_COPIES, SUBSCRIPTION_STATE};
 use net::IMPORT_BATCH_SESSIONS_MAX;
@@ -16,13 +17,14 @@ use crate::data::import::Sender;
 
 /// What the reader has found beside the sessions.
 #[derive(Debug, Default)]
-pub(super) struct Listed {
-    pub(super) keepers: Vec<NumberedLife>,
+pub(crate) struct Listed {
+    /// Keepers, and the journals of restores.
+    pub(super) leftovers: Vec<NumberedLife>,
     /// The sessions that start subscriptions, in the order in which they are restored last. A
     /// feed would take a session that is not restored yet for a deleted one.
     pub(super) last: [Vec<SessionId>; 2],
     /// Sessions and packs whose descriptions cannot be read.
-    pub(super) damaged: usize,
+    pub(crate) damaged: Vec<String>,
     /// Why a named session is not there.
     missing: Vec<String>,
 }
@@ -62,14 +64,15 @@ impl Restoring<'_> {
         loop {
             let page =
                 self.source.browser.attachments(after.as_deref()).map_err(Failure::failed)?;
-            listed.damaged += page.damaged.len();
             page.damaged.iter().for_each(|text| output::note(text));
+            listed.damaged.extend(page.damaged);
             // The archive has each fork whole, so a restore needs no keeper.
-            let (keepers, mut sessions): (Vec<_>, Vec<_>) =
-                page.sessions.into_iter().partition(|it| is_keeper(it.row.id.as_str()));
+            let is_leftover = |id: &str| is_keeper(id) || id.starts_with(RESTORE_JOURNALS);
+            let (leftovers, mut sessions): (Vec<_>, Vec<_>) =
+                page.sessions.into_iter().partition(|it| is_leftover(it.row.id.as_str()));
             let life =
                 |it: &Attachment| NumberedLife::of(&it.row, 0).with_generation(it.generation);
-            listed.keepers.extend(keepers.iter().map(life));
+            listed.leftovers.extend(leftovers.iter().map(life));
             // The restore has begun with these.
             sessions.retain(|it| !it.row.id.as_str().starts_with(RESTRICTION_COPIES));
             sessions.retain(|it| {
@@ -99,7 +102,7 @@ impl Restoring<'_> {
                 match found {
                     Ok(Some(session)) if !is_keeper(id.as_str()) => sessions.push(session),
                     Ok(_) => self.note_missing(id, listed, sender)?,
-                    Err(error) => self.skip_damaged(id, &error.to_string())?,
+                    Err(error) => listed.damaged.push(self.note_damaged(id, &error.to_string())?),
                 }
             }
             if !enqueue(sessions, queue) {

@@ -1,0 +1,25 @@
+//! A session that a source could not supply whole. `restore` checks at its end whether another one
+//! has.
+
+use model::ids::{Micros, Seq, SessionId};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Shortfall {
+    pub(crate) id: String,
+    pub(crate) created_at: Micros,
+    /// The session is whole with this event. `None` if no number of events proves that.
+    pub(crate) last_seq: Option<Seq>,
+    pub(crate) why: String,
+}
+
+impl Shortfall {
+    pub(crate) fn new(
+        id: &SessionId,
+        created_at: Micros,
+        last_seq: Option<Seq>,
+        why: &str,
+    ) -> Self {
+        Shortfall { id: id.as_str().to_owned(), created_at, last_seq, why: why.to_owned() }
+    }
+}
