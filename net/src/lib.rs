@@ -186,10 +186,11 @@ impl CoreListeners {
                 operator.clone(),
             ));
             spawn_local(operator::follow_other_archive(gateway.clone(), operator.clone()));
-            if let Some(archive) = operator.archive_lookup.clone() {
-                let callers = Arc::clone(&callers.node);
-                spawn_local(operator::copy_restrictions(gateway.clone(), archive, callers));
-            }
+            spawn_local(operator::copy_restrictions(
+                gateway.clone(),
+                operator.clone(),
+                Arc::clone(&callers.node),
+            ));
             spawn_local(operator::follow(gateway.clone(), operator, Arc::clone(&callers.node)));
         }
         if gateway.core() == 0 {

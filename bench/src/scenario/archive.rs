@@ -156,6 +156,10 @@ impl Archived {
         if is_archived {
             let is_up = || Ok(archived.server.metric(Metric::ArchiveUp)? == 1.0);
             until("the archive answers", is_up)?;
+            // A new server whose archive fails before it has seen it empty refuses clients.
+            let address = archived.server.address().into();
+            let list = target(address, None, 0).request("GET /v1/sessions", "");
+            until("the server is open", || Ok(server::exchange(address, &list)?.0 == 200))?;
         }
         Ok(archived)
     }

@@ -237,6 +237,17 @@ fn await_ownership(server: &Server, target: &Target, probe: &str) -> Result<(), 
     until("the server owns the archive", || Ok(0.0 < server.metric(Metric::ArchiveInserted)?))
 }
 
+/// Lets the probe reach a new server before its restore.
+fn open_to_clients(program: &Path, scratch: &Scratch) -> Result<(), String> {
+    let mut command = Command::new(program);
+    command.args(["ops", "open", "--data-dir"]).arg(scratch.path().join("data"));
+    let output = command.output().map_err(|error| format!("cannot run `ops open`: {error}"))?;
+    if !output.status.success() {
+        return Err(format!("`ops open` failed: {}", String::from_utf8_lossy(&output.stderr)));
+    }
+    Ok(())
+}
+
 /// Restores all chats to a new server, and counts the tokens that the archive lacked.
 fn restore(
     program: &Path,
@@ -248,6 +259,7 @@ fn restore(
     let scratch = Scratch::new(&common.dir)?;
     let server = archive.start_server(program, &scratch)?;
     let chats = Target { address: server.address().into(), ..chats };
+    open_to_clients(program, &scratch)?;
     await_ownership(&server, &chats, "second")?;
     let mut command = Command::new(program);
     command.args(["archive", "restore", "--all", "--data-dir"]).arg(scratch.path().join("data"));

@@ -106,11 +106,23 @@ impl Operator {
         }
     }
 
+    /// Holds what could put sessions into an empty archive before the node has seen it empty.
+    pub(super) async fn await_first_look(&self, gateway: &Gateway) {
+        let stopper = gateway.stopper();
+        let looked = async {
+            while !self.is_open(stopper.status()) && self.opening.obstacle().is_none() {
+                rt::sleep(POLL_INTERVAL).await;
+            }
+        };
+        rt::timeout(HOLD, looked).await;
+    }
+
     /// The operator's command.
     pub(super) async fn open(&self, gateway: &Gateway) -> Result<Value, Refusal> {
         let is_closed = self.is_cluster_closed(gateway.stopper().status());
         if is_closed {
             say(gateway, OperatorCommand::Open, None).await?;
+            self.opening.publish(None);
         }
         Ok(json!({"opened": is_closed}))
     }

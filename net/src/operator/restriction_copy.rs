@@ -20,6 +20,7 @@ use runtime::rt;
 use sessions::auth::callers::Callers;
 use sessions::creation::{empty_part, plain_session};
 
+use super::Operator;
 use super::import::ArchiveLookup;
 
 /// The pause between two checks. It doubles after each failure.
@@ -27,12 +28,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until the node stops. Every node does, since the one that took an order may have failed.
-pub(crate) async fn copy_restrictions(
-    gateway: Gateway,
-    archive: Arc<dyn ArchiveLookup>,
-    callers: Arc<Callers>,
-) {
+pub(crate) async fn copy_restrictions(gateway: Gateway, operator: Operator, callers: Arc<Callers>) {
+    let Some(archive) = &operator.archive_lookup else { return };
     let copy = async {
+        operator.await_first_look(&gateway).await;
         let mut copied = Arc::<Restrictions>::default();
         let mut pause = PAUSE_MIN;
         loop {
@@ -41,7 +40,7 @@ pub(crate) async fn copy_restrictions(
             if current == copied {
                 continue;
             }
-            if let Err(refusal) = store(&gateway, &archive, &current).await {
+            if let Err(refusal) = store(&gateway, archive, &current).await {
                 // Nodes compete for each change, so the first failures are normal.
                 if pause == PAUSE_MAX {
                     let cause = &*refusal.message;

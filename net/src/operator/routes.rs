@@ -15,7 +15,7 @@ use model::intent::{CallerAction, CallerName, OperatorCommand};
 use model::reconcile::Order;
 use node::{Readiness, StartStep};
 use serde_json::{Value, json};
-use sessions::audit::{Actor, Entry};
+use sessions::audit::{Action, Actor, Entry};
 use sessions::auth::{BackendRequest, BackendTokens};
 use sessions::client::{Reader, read_result};
 use sessions::openapi::Details;
@@ -176,6 +176,9 @@ async fn asked(
 
 async fn handle(ops: OpsClient<'_>, route: &Route<Operation>, request: Request) -> Handled {
     let OpsClient { connection, shared, operator } = ops;
+    if route.action == Action::OpsImport {
+        operator.await_first_look(&shared.gateway).await;
+    }
     let stopper = shared.gateway.stopper();
     let (status, own) = (stopper.status(), stopper.readiness());
     let answer = match route.operation {

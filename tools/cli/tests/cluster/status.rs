@@ -175,7 +175,7 @@ fn operators_see_the_archive_with_its_backlog_and_conflicts() {
         );
     }
     // Another server, with other events under the same name.
-    let server = Server::start_with(&settings);
+    let server = Server::start_opened(&settings);
     server.api().post("/v1/sessions", &json!({"id": "twice"})).expect(201);
     said(&server, "another");
     let refused = "starcite does not archive a session of which the archive holds other \

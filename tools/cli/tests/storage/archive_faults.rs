@@ -237,7 +237,7 @@ fn an_unresponsive_archive_does_not_delay_the_start() {
         for archive in [v1, packed, Archive::at_database(&url)] {
             let (mut server, what) = (None, format!("{way:?}: a start takes about {plain:?}"));
             once_within(plain + Duration::from_secs(5), &what, || {
-                server = Some(archive.start(&[]));
+                server = Some(archive.start_opened(&[]));
             });
             let server = server.expect("it has started");
             let id = server.api().session("prompt");
@@ -306,7 +306,7 @@ fn wrong_credentials_are_logged_once_and_lose_no_event() {
 
 /// Archives with settings that the archive refuses, and then with the right ones.
 fn refuses(wrong: &Archive, right: &Archive) {
-    let mut server = wrong.start(&[]);
+    let mut server = wrong.start_opened(&[]);
     let id = server.api().session("credentials");
     server.api().append_numbered(&id, "p", 1, 300);
     until("it is noticed", || server.log().contains("archive is unavailable"));

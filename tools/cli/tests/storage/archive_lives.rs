@@ -99,7 +99,7 @@ fn a_session_that_has_ended_leaves_no_conflict_and_no_backlog() {
     until("another cluster has the ids in the archive", || sessions_in(&archive) == 2);
     // Only the archive of a cluster that has stopped is taken over.
     other.kill();
-    let server = archive.start(&[]);
+    let server = archive.start_opened(&[]);
     for id in ids {
         create(&server, &json!({"id": id}));
         say(&server, id, "never archived");

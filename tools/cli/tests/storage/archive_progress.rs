@@ -82,7 +82,7 @@ fn hanging_writes_stall(layout: &str, objects: &str) {
 fn a_store_that_never_responds_is_reported() {
     let store = MemoryStore::start(Rules::PLAIN);
     store.hold_all();
-    let server = Archive::bucket(&store, "v1").start(&[]);
+    let server = Archive::bucket(&store, "v1").start_opened(&[]);
     await_degraded(&server, "its archive");
     store.release();
     await_no_archive_problem(&server);
@@ -122,7 +122,7 @@ fn a_bucket_is_judged_by_its_progress() {
 fn an_archive_that_falls_behind_in_waves_stays_stalled() {
     const WAVE_INTERVAL: Duration = Duration::from_secs(13);
     let store = MemoryStore::start(Rules::PLAIN);
-    let server = Archive::bucket(&store, "v1").start(&[]);
+    let server = Archive::bucket(&store, "v1").start_opened(&[]);
     let api = server.api();
     store.delay_writes(Duration::from_secs(2));
 
@@ -173,7 +173,7 @@ fn names_the_old_session_until_it_is_restored(archive: &Archive) {
         until("`status` warns", || run(server, &["status"]).1.contains(warning));
         assert_eq!(metric(&server.api(), NOT_RESTORED), 1.0);
     };
-    let mut server = archive.start(&[]);
+    let mut server = archive.start_opened(&[]);
     await_warning(&server);
     create(&server, "new");
     archive.await_events("new", &server.api().events("new"));

@@ -201,7 +201,7 @@ fn two_clusters_with_one_session_id_keep_their_own_events(layout: &str) {
     until("theirs leave", || 0.0 < metric(&theirs.api(), "starcite_archive_evicted_bytes_total"));
     // Only the archive of a cluster that has stopped is taken over.
     theirs.kill();
-    let ours = archive.start(&CRAMPED);
+    let ours = archive.start_opened(&CRAMPED);
     let api = ours.api();
     api.post("/v1/sessions", &json!({"id": id})).expect(201);
     fill(&api, id, 1, 700);

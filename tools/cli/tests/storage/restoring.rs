@@ -7,6 +7,7 @@ mod checking;
 mod deleted;
 mod interrupted;
 mod metadata;
+mod opening;
 mod periods;
 mod records;
 mod redacted;

@@ -17,7 +17,7 @@ use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::directory::Directory;
 use crate::harness::disk::SmallDisk;
 use crate::harness::http::Request;
-use crate::harness::operator::ask;
+use crate::harness::operator::{ask, open};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, alone};
 use crate::harness::session::Api;
@@ -387,6 +387,7 @@ fn a_full_node_that_is_far_behind_recovers_once_the_archive_returns() {
         node.add_environment(&[ONE_SHARD, ("STARCITE_DISK_MAX_SIZE", "1MB")]);
     }
     let mut cluster = cluster.started();
+    open(&cluster.nodes[1]);
     await_spare_segment(&cluster.nodes[0]);
     let api = cluster.nodes[1].api();
     let mut chats = Chats::create(&api);

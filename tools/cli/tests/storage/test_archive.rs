@@ -121,6 +121,11 @@ impl Archive {
         Server::start_with(&self.with(settings))
     }
 
+    /// The same although the archive is full, unreachable or another cluster's.
+    pub(super) fn start_opened(&self, settings: &[(&str, &str)]) -> Server {
+        Server::start_opened(&self.with(settings))
+    }
+
     pub(super) fn path(&self) -> PathBuf {
         let Place::Directory(directory) = &self.place else { panic!("it is no directory") };
         directory.path().join("archive")

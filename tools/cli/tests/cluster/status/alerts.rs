@@ -93,7 +93,7 @@ fn dead_nodes_fire_alerts() {
 fn a_failed_archive_fires_an_alert() {
     let directory = Directory::new();
     let archive = directory.path().join("archive");
-    let server = Server::start_with(&[
+    let server = Server::start_opened(&[
         ("STARCITE_ARCHIVE_ADAPTER", "local"),
         ("STARCITE_ARCHIVE_DIR", archive.to_str().expect("a path in UTF-8")),
         ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100"),

@@ -16,7 +16,7 @@ fn a_wrong_encoding_is_refused_for_a_new_archive_and_degrades_an_existing_one() 
 
     check(&archive)
         .says(64, "a server would archive nothing: the database has the encoding LATIN1");
-    let server = archive.start(&[]);
+    let server = archive.start_opened(&[]);
     await_degraded(&server, "encoding 'UTF8'");
     let tables = "select count(*) from pg_tables where schemaname = 'public'";
     assert_eq!(postgres.query("latin", tables), "0");

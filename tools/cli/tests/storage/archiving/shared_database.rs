@@ -46,7 +46,7 @@ fn the_archive_waits_for_a_schema_of_its_own() {
     let refusal = "the table sessions was not made by Starcite";
     check(&shared).says(64, refusal).says(64, OWN_SCHEMA);
     shared.command(&["status"]).says(1, refusal);
-    let mut server = shared.start(&[]);
+    let mut server = shared.start_opened(&[]);
     let api = server.api();
     for id in ["trip", "kept"] {
         api.post("/v1/sessions", &json!({"id": id})).expect(201);

@@ -107,7 +107,7 @@ fn an_empty_start_hides_nothing(archive: &Archive, stray_layout: &str) {
     let (real_at, events) = chat(&real, "ada", 5);
     archive.await_events("ada", &events);
     real.kill();
-    let mut stray = archive.start(&[("STARCITE_ARCHIVE_LAYOUT", stray_layout)]);
+    let mut stray = archive.start_opened(&[("STARCITE_ARCHIVE_LAYOUT", stray_layout)]);
     await_status(&stray, "has not restored, such as ada;");
     let (stray_at, _) = chat(&stray, "ada", 1);
     let names_both = |said: &str| said.contains(&real_at) && said.contains(&stray_at);

@@ -55,7 +55,7 @@ fn the_archive_of_a_predecessor_stays_v1() {
         let file = archive.path().join(name);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, text).unwrap();
-        assert_eq!(layout_after_chat(&archive, &archive.start(&[]), "new"), "v1", "{name}");
+        assert_eq!(layout_after_chat(&archive, &archive.start_opened(&[]), "new"), "v1", "{name}");
     }
 }
 

@@ -26,7 +26,7 @@ fn a_second_cluster_neither_writes_nor_erases(layout: &str) {
     owner.run();
     prolong_next_claim(&owner, &archive.with(&[]));
 
-    let second = archive.start(&[&CRAMPED[..], &[AT_ONCE]].concat());
+    let second = archive.start_opened(&[&CRAMPED[..], &[AT_ONCE]].concat());
     until("the second cluster says why it is not healthy", || {
         let (status, said) = run(&second, &["status"]);
         status != 0 && said.contains("owns the archive")
@@ -53,7 +53,7 @@ fn a_new_cluster_takes_an_abandoned_archive_over(layout: &str) {
     let archive = Archive::local(layout);
     let (mut former, events) = evicted(&archive, &[AT_ONCE]);
     former.kill();
-    let new = archive.start(&[]);
+    let new = archive.start_opened(&[]);
     create(&new.api(), "new");
     append(&new.api(), "new", 1, "of the new cluster");
     archive.await_events("new", &new.api().events("new"));

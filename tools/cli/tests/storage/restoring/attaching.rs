@@ -90,7 +90,7 @@ fn a_running_owner_keeps_its_archive_until_it_is_taken_over() {
     prolong_next_claim(&old, &archive.settings());
     let new = archive.start(&[]);
     archive.restore(&new, &[]).says(1, "or pass `--take-over`");
-    new.api().get("/v1/sessions/s").refused(404, "session_not_found");
+    new.api().get("/v1/sessions/s").refused(503, "cluster_not_open");
     let (status, said) = run(&new, &["status"]);
     assert!(status == 1 && said.contains("this cluster's claim was rejected"), "{said}");
     await_ownership(&old, "owner");
@@ -153,7 +153,7 @@ fn an_interrupted_import_or_restore_is_continued() {
     stop_archiving(&mut old);
     let whole = exported(&old, "monday");
     let cut: Vec<&str> = whole.lines().take(2_200).collect();
-    let (imported, restored) = (Server::start(), archive.start(&[]));
+    let (imported, restored) = (Server::start(), archive.start_opened(&[]));
     for new in [&imported, &restored] {
         import(new, &[&cut.join("\n")]).says(1, "the export is truncated");
         new.api().append("s", &loose("early")).refused(409, "session_importing");

@@ -38,7 +38,7 @@ fn check_mistake(archive: &Archive) {
     old.kill();
 
     // Either the command or the server knows the archive.
-    let (elsewhere, mut new) = (Server::start(), archive.start(&[]));
+    let (elsewhere, mut new) = (Server::start(), archive.start_opened(&[]));
     for (server, settings) in [(&elsewhere, archive.settings()), (&new, Vec::new())] {
         Ended::of(import_command(server, &[&all]).envs(settings))
             .says(0, "imported=1 already_there=0 differing=0 deleted_or_expired=2");
@@ -217,6 +217,8 @@ fn a_restore_finishes_a_deletion_unless_a_fork_is_damaged() {
 
     let new = archive.start(&[]);
     archive.restore(&new, &[]).says(70, "1 sessions were not restored");
+    // A restore that names failures opens the cluster too.
+    new.api().get("/v1/sessions/f").refused(404, "session_not_found");
     assert!(has_text(&archive.path(), "the parent alone"));
     fs::write(&events, whole).unwrap();
     archive.restore(&new, &[]).says(0, "imported=1");

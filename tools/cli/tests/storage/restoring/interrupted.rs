@@ -97,7 +97,7 @@ fn verify_continues_after_its_cursor_in_a_packed_archive() {
 fn check_restore(layout: &str, held: &str, is_midway: impl Fn(&Server) -> bool) {
     let store = MemoryStore::start(Rules::PLAIN);
     let (archive, wanted) = filled(&store, layout, 2_500);
-    let new = archive.start(&[]);
+    let new = archive.start_opened(&[]);
     await_ownership(&new, "owner");
     store.hold_targets(held);
     let words = ["restore", "--all", "--data-dir", new.data().to_str().unwrap()];

@@ -80,7 +80,7 @@ fn check_older_backup(archive: &Archive, has_secret: impl Fn() -> bool) {
 
     // Either `export`, `import` or the server knows the archive.
     assert!(!export(&monday, &archive.settings()).says(0, "exported 2").output.contains(SECRET));
-    let (elsewhere, mut new) = (Server::start(), archive.start(&[AT_ONCE]));
+    let (elsewhere, mut new) = (Server::start(), archive.start_opened(&[AT_ONCE]));
     for (server, settings) in [(&elsewhere, archive.settings()), (&new, Vec::new())] {
         Ended::of(import_command(server, &[&before]).envs(settings)).says(0, "imported=2");
         assert_redacted(server);

@@ -94,7 +94,8 @@ fn an_import_leaves_a_run_to_an_archive_with_later_events() {
     let wanted = seen(&old, "s");
     old.kill();
     // Either the server or the command knows the archive.
-    for (new, settings) in [(archive.start(&[]), Vec::new()), (Server::start(), archive.settings())]
+    for (new, settings) in
+        [(archive.start_opened(&[]), Vec::new()), (Server::start(), archive.settings())]
     {
         let imported = Ended::of(import_command(&new, &[&monday]).envs(settings));
         imported.says(0, "the archive has later events");
