@@ -16,6 +16,13 @@ groups:
           severity: critical
         annotations:
           summary: "The node takes no writes: most of its configured nodes belong to other clusters."
+      - alert: StarciteClusterNotOpen
+        expr: "starcite_problem{cause='not_opened'} > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster is new and refuses clients; check its volumes and its archive's prefix."
       - alert: StarciteNodeDown
         expr: "starcite_problem{cause='node_down'} > 0"
         for: 2m
