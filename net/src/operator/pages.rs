@@ -38,7 +38,7 @@ macro_rules! files {
 const CONSOLE_FILES: &[(&str, &str)] = files! {
     "console": "console.css" "main.js" "api.js" "dom.js" "format.js" "overview.js" "problems.js"
         "charts.js" "nodes.js" "callers.js" "feeds.js" "sessions.js" "session.js" "excerpt.js"
-        "conversation.js" "turns.js" "chunks.js" "messages.js" "parts.js";
+        "history.js" "conversation.js" "turns.js" "chunks.js" "messages.js" "parts.js";
     "chat": "markdown.js";
     "uplot": "uPlot.iife.min.js" "uPlot.min.css" "LICENSE";
 };
@@ -91,6 +91,9 @@ pub(crate) fn chat(path: &str) -> Option<Reply> {
         }
         "/demo/" => Some(html(include_str!("pages/chat/index.html"), CHAT_POLICY)),
         "/demo/chat.js" => Some(reply::script(SCRIPT.clone())),
+        "/demo/erase.js" => {
+            Some(reply::script(Bytes::from_static(include_bytes!("pages/chat/erase.js"))))
+        }
         "/demo/log.js" => {
             Some(reply::script(Bytes::from_static(include_bytes!("pages/chat/log.js"))))
         }

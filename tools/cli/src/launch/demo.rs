@@ -2,9 +2,9 @@
 //! is an ordinary client: it hears of new messages, begins a run, pipes its words in, and ends when
 //! a reader stops it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ const PAUSE: Duration = Duration::from_millis(70);
 const RECONNECT: Duration = Duration::from_millis(200);
 /// How long a run may be silent.
 const TTL_SECONDS: u64 = 5;
+/// The events that tell which questions have an answer.
+const TURN_EVENTS: &str = "?types=message,run.started,run.ended";
 
 /// Runs server and agent until they are stopped.
 pub(crate) fn run(dev: &Dev) -> Result<(), Failure> {
@@ -47,8 +49,8 @@ pub(crate) fn run(dev: &Dev) -> Result<(), Failure> {
 struct Agent {
     server: Server,
     client: Client,
-    /// Sessions that are being answered.
-    busy: Mutex<BTreeSet<String>>,
+    /// Sessions that are being answered, and whether each has had activity since the last look.
+    busy: Mutex<BTreeMap<String, bool>>,
 }
 
 impl Agent {
@@ -63,7 +65,7 @@ impl Agent {
         let changes = self.client.follow(&url, None);
         let changes = changes.map_err(|error| Failure::failed(format!("{url}: {error}")))?;
         // What was written before is answered too.
-        let waiting = self.get(&["sessions"], "?metadata.app=chat&limit=100")?;
+        let waiting = self.get(&["sessions"], "?metadata.app=chat&order=recent&limit=100")?;
         for session in parsed(&waiting).member("sessions").as_array().unwrap_or_default() {
             self.look_at(session);
         }
@@ -85,51 +87,51 @@ impl Agent {
     fn look_at(self: &Arc<Agent>, session: Json<'_>) {
         let is_chat = session.member("metadata").member("app").is_str("chat");
         let Some(id) = session.member("id").as_str().filter(|_| is_chat) else { return };
-        let busy = || self.busy.lock().unwrap_or_else(PoisonError::into_inner);
-        if !busy().insert(id.to_string()) {
+        if self.busy().insert(id.to_string(), true).is_some() {
             return;
         }
         let (agent, id) = (Arc::clone(self), id.into_owned());
         thread::spawn(move || {
-            // A message may have come while the one before was being answered.
-            while matches!(agent.answer(&id), Ok(true)) {}
-            agent.busy.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+            while agent.take_activity(&id) {
+                // A message may have come while the one before was being answered.
+                while matches!(agent.answer(&id), Ok(true)) {}
+            }
         });
     }
 
-    /// Writes an answer. Returns `false` if no question is unanswered.
+    /// Whether a session has had activity since the last call. If not, it is no longer busy.
+    fn take_activity(&self, id: &str) -> bool {
+        let mut busy = self.busy();
+        let is_active = busy.insert(id.to_owned(), false) == Some(true);
+        if !is_active {
+            busy.remove(id);
+        }
+        is_active
+    }
+
+    fn busy(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
+        self.busy.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes one answer to all questions that have none. Returns `false` if there is no such one.
     fn answer(&self, id: &str) -> Result<bool, Failure> {
-        let types = "?types=message,run.started,run.ended&last=20";
-        let newest = self.get(&["sessions", id, "events"], types)?;
-        let newest = parsed(&newest).member("events").as_array().unwrap_or_default();
-        let is = |event: &Json<'_>, kind: &str| event.member("type").is_str(kind);
-        // A client's own events of these types say nothing about runs.
-        let is_servers = |event: &&Json<'_>| {
-            let metadata = event.member("metadata");
-            !metadata.member("starcite_run").is_null()
-                && metadata.member("starcite_client").is_null()
+        let read = |range: &str| -> Result<Vec<String>, Failure> {
+            let page = self.get(&["sessions", id, "events"], &format!("{TURN_EVENTS}&{range}"))?;
+            Ok(unanswered(parsed(&page)))
         };
-        let Some(question) = newest.iter().rposition(|event| is(event, "message")) else {
-            return Ok(false);
-        };
-        // A run that began after the question answers it, unless it was lost.
-        let since: Vec<&Json<'_>> = newest[question + 1..].iter().filter(is_servers).collect();
-        let is_lost =
-            since.last().is_some_and(|last| last.member("payload").member("status").is_str("lost"));
-        if since.iter().any(|event| is(event, "run.started")) && !is_lost {
+        if read("last=100")?.is_empty() {
             return Ok(false);
         }
         let begun = self.post(
             &["sessions", id, "runs"],
             &json!({"worker": "demo", "ttl_seconds": TTL_SECONDS}),
         )?;
-        let run = parsed(&begun).member("run").as_u64().ok_or_else(|| Failure::failed("no run"))?;
+        let number = |name| parsed(&begun).member(name).as_u64();
+        let (run, seq) =
+            number("run").zip(number("seq")).ok_or_else(|| Failure::failed("no run"))?;
         // Another question may have come before the run began.
-        let page = self.get(&["sessions", id, "events"], "?types=message&last=1")?;
-        let messages = parsed(&page).member("events").as_array().unwrap_or_default();
-        let payload = messages.first().map(|event| event.member("payload")).unwrap_or_default();
-        let text = text(&payload.member("text").as_str().unwrap_or_default());
-        let stops = self.write(id, run, &text)?;
+        let questions = read(&format!("before={seq}&limit=100"))?;
+        let stops = !questions.is_empty() && self.write(id, run, &text(&questions))?;
         let status = if stops { "stopped" } else { "done" };
         self.post(&["sessions", id, "runs", &run.to_string(), "end"], &json!({"status": status}))?;
         Ok(true)
@@ -181,9 +183,31 @@ fn parsed(text: &str) -> Json<'_> {
     Json::parse(text).unwrap_or_default()
 }
 
+/// The questions in a page of events after which no run began, or only one that was lost.
+fn unanswered(page: Json<'_>) -> Vec<String> {
+    let (mut waiting, mut taken) = (Vec::new(), Vec::new());
+    for event in page.member("events").as_array().unwrap_or_default() {
+        let (kind, payload) = (event.member("type"), event.member("payload"));
+        // A client's own events of these types say nothing about runs.
+        let metadata = event.member("metadata");
+        let is_servers = !metadata.member("starcite_run").is_null()
+            && metadata.member("starcite_client").is_null();
+        if kind.is_str("message") {
+            waiting.push(payload.member("text").as_str().unwrap_or_default().into_owned());
+        } else if is_servers && kind.is_str("run.started") {
+            taken = std::mem::take(&mut waiting);
+        } else if is_servers && payload.member("status").is_str("lost") {
+            taken.append(&mut waiting);
+            waiting = std::mem::take(&mut taken);
+        }
+    }
+    waiting
+}
+
 /// What the program says.
-fn text(question: &str) -> String {
-    let question: String = question.chars().take(200).collect();
+fn text(questions: &[String]) -> String {
+    let shortened = questions.iter().map(|text| text.chars().take(200).collect::<String>());
+    let question = shortened.collect::<Vec<_>>().join("\u{201d} and \u{201c}");
     format!(
         "You wrote \u{201c}{question}\u{201d}. I am a stand-in for a model, and I append my answer \
          to this session word by word. **Each word is on disk before you see it.**\n\n\

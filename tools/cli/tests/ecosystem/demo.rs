@@ -1,5 +1,6 @@
 //! `starcite demo`: a chat in a browser, with nothing but the server.
 
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::harness::browser::Browser;
@@ -9,6 +10,7 @@ use crate::harness::wait::until;
 
 /// What the page shows of the last message.
 const LAST: &str = "[...document.querySelectorAll('#messages > li')].at(-1)?.textContent ?? ''";
+const OLD_CHATS: usize = 60;
 
 fn write(page: &mut Browser, text: &str) {
     // The script may still load.
@@ -87,6 +89,85 @@ fn a_newcomer_chats_reloads_stops_edits_and_deletes() {
         let left = api.get("/v1/sessions").expect(200);
         left["sessions"].as_array().map(Vec::len) == Some(1)
     });
+}
+
+/// The checks share one browser, whose start takes most of the time.
+#[test]
+#[ignore = "needs Chromium"]
+fn the_page_loses_no_chat_and_no_message() {
+    let demo = Demo::start("demo");
+    let api = Api::new(([127, 0, 0, 1], demo.port).into());
+    for number in 0..OLD_CHATS {
+        let chat = json!({"id": format!("old-{number}"), "metadata": {"app": "chat"}});
+        api.post("/v1/sessions", &chat).expect(201);
+    }
+    let mut page = Browser::open(&format!("http://127.0.0.1:{}/demo/#missing", demo.port));
+    page.await_true(&format!("document.querySelectorAll('#chats li').length === {OLD_CHATS}"));
+    page.await_true("trouble.textContent !== '' && location.hash === ''");
+    page.value("location.hash = 'old-0'");
+    page.await_true("trouble.textContent === ''");
+
+    messages_during_an_answer_get_the_next_one(&api, &mut page);
+    messages_wait_visibly_during_an_outage(&demo, &mut page);
+    five_windows_follow_and_write(&mut page);
+}
+
+/// An expression that sends a message at once, also during an answer.
+fn send(window: &str, text: &str) -> String {
+    let form = format!("{window}.document.forms.write");
+    format!("{form}.elements.text.value = {}; {form}.requestSubmit();", json!(text))
+}
+
+fn messages_during_an_answer_get_the_next_one(api: &Api, page: &mut Browser) {
+    let started = api.post("/v1/sessions/old-0/runs", &json!({"ttl_seconds": 600})).expect(201);
+    let run = &started["run"];
+    page.value(&(send("window", "my-key") + &send("window", "Other")));
+    page.await_true(&format!("({LAST}).startsWith('Other')"));
+    let token = json!({"type": "token", "payload": {"text": "Earlier answer"}, "run": run});
+    api.append("old-0", &token).expect(201);
+    api.post(&format!("/v1/sessions/old-0/runs/{run}/end"), &json!({"status": "done"})).expect(200);
+    page.await_true(&format!("({LAST}).includes('my-key\u{201d} and \u{201c}Other\u{201d}')"));
+
+    // The removal erases the answer that quotes the question, and nothing between the two.
+    confirm(page, "[aria-label^=Remove]");
+    let stored = || json!(api.events("old-0")).to_string();
+    until("the question is erased", || !stored().contains("my-key"));
+    assert!(stored().contains("Earlier answer") && stored().contains(r#""Other""#));
+}
+
+fn messages_wait_visibly_during_an_outage(demo: &Demo, page: &mut Browser) {
+    let title = "x".repeat(59);
+    let first = format!("{title}\u{1f600}");
+    page.value("document.querySelector('#new').click()");
+    demo.signal(Signal::STOP);
+    page.value(&(send("window", &first) + &send("window", "Second")));
+    page.await_true("offline.textContent.includes('does not respond')");
+    let texts = |items: &str| {
+        format!("[...document.querySelectorAll('{items}')].map(it => it.textContent)")
+    };
+    assert_eq!(page.value(&texts("#unsent li")), json!([first, "Second"]));
+    page.picture("demo-outage");
+
+    demo.signal(Signal::CONT);
+    page.await_true(&format!("{}.length === 2", texts(".user p")));
+    assert_eq!(page.value(&texts(".user p")), json!([first, "Second"]));
+    page.await_true("offline.textContent === '' && unsent.children.length === 0");
+    page.await_true(&format!("{}[0] === '{title}'", texts("#chats [aria-current]")));
+    assert_eq!(page.value("chats.children.length"), OLD_CHATS + 1);
+}
+
+/// A browser's windows share six connections to a server.
+fn five_windows_follow_and_write(page: &mut Browser) {
+    page.value(
+        "void (all = [window, ...[1, 2, 3, 4].map(() => open(location.href, '', 'popup'))])",
+    );
+    let all_show = |text: &str| {
+        let shows = format!("!it.document.hidden && it.messages?.textContent.includes('{text}')");
+        format!("all.every(it => {shows})")
+    };
+    page.await_true(&all_show("Second"));
+    page.value(&send("all[4]", "Third"));
+    page.await_true(&all_show("Third"));
 }
 
 #[test]

@@ -65,7 +65,7 @@ impl Browser {
             .args(["--headless=new", "--disable-gpu", "--remote-debugging-port=0"])
             .args(["--disable-dev-shm-usage", "--window-size=390,900"])
             .args(["--no-first-run", "--disable-background-networking", "--disable-sync"])
-            .args(["--disable-component-update", "--disable-quic"])
+            .args(["--disable-component-update", "--disable-quic", "--disable-popup-blocking"])
             .args(sandbox)
             .args(flags)
             .arg(format!("--user-data-dir={}", profile.display()))

@@ -3,6 +3,8 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::harness::confined::on_two_cpus;
 use crate::harness::directory::Directory;
 use crate::harness::server::{free_port, starcite};
@@ -42,5 +44,9 @@ impl Demo {
         let api = Api::new(([127, 0, 0, 1], port).into());
         until("it is ready", || api.get("/health/ready").status == 200);
         Demo { port, process, _output: output, _directory: directory }
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.process), signal).expect("it runs");
     }
 }

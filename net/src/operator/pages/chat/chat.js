@@ -1,27 +1,44 @@
 import { Starcite, isRunEvent } from "http://127.0.0.1:4000/starcite.js"
+import { settleTurn } from "./erase.js"
 import { clearLog, logEvent } from "./log.js"
 import { Markdown } from "./markdown.js"
 
-const starcite = new Starcite("http://127.0.0.1:4000")
+const SERVER = "http://127.0.0.1:4000"
+const LIST_INTERVAL_MS = 2000
+const TITLE_LENGTH_MAX = 60
+
+/** Messages wait for the server, however long it is away. */
+const starcite = new Starcite(SERVER, { retryMs: Infinity })
+/** The list gives up early, and so reveals an outage. */
+const impatient = new Starcite(SERVER, { retryMs: 0, silenceMs: 3000 })
 const find = id => document.getElementById(id)
 const messages = find("messages")
 const create = (tag, properties) => Object.assign(document.createElement(tag), properties)
-let chat, edited, view, frame, wasScrolledUp
+let chat, edited, view, frame, wasScrolledUp, switchedSeq, listed
+let chats = new Map()
+/** The messages that the server has not acknowledged yet. They are sent one after another. */
+const unsent = new Set()
+let sending = Promise.resolve()
 
-/** Shows the chat in the URL: first its history, then new events. */
-async function show(signal) {
-  const id = decodeURIComponent(location.hash.slice(1))
-  // A tab that was hidden keeps its messages, and resumes at its cursor.
-  if (view?.id !== id) {
-    view = { id, cursor: 0 }
-    chat = id && starcite.session(id)
-    messages.replaceChildren()
-    clearLog()
-    find("stop").hidden = find("latest").hidden = true
-    find("welcome").hidden = Boolean(id)
-  }
-  if (!id) return
+/** Empties the page for a chat, or for a new one if the id is empty. */
+function openChat(id) {
+  chat = id && starcite.session(id)
+  // `target` takes the messages that are written here. The first of them may create or fork it.
+  view = { id, cursor: 0, target: chat }
+  cancelEdit()
+  messages.replaceChildren()
+  clearLog()
+  find("trouble").textContent = ""
+  find("stop").hidden = find("latest").hidden = true
+  find("welcome").hidden = Boolean(id)
+  showUnsent()
+  showChats()
+}
+
+/** Shows the chat's history, and then its new events. */
+async function follow(signal) {
   const session = view.session ?? (await chat.get({ signal }))
+  if (signal.aborted) return
   view.session = session
   const options = { cursor: view.cursor, createdAt: session.created_at, join: "text", signal }
   for await (const event of chat.follow(options)) {
@@ -63,21 +80,18 @@ function add(className, seq) {
 /** Erases a question and its answer from all branches, on the server's disks too. */
 async function redact(question, text) {
   if (!confirm("Erase this message and its answer from all branches for good?")) return
-  const next = [...messages.querySelectorAll(".user")].find(({ seq }) => question.seq < seq)
   let session = chat
-  let record = await session.get()
-  // An agent that is asked to stop may still append a few words.
-  while (!next && record.run) {
-    await session.stop()
-    await new Promise(done => setTimeout(done, 100))
-    record = await session.get()
-  }
-  for (let to = next ? next.seq - 1 : record.last_seq; record; ) {
-    await session.redact(question.seq, to, { forks: true })
-    if (record.title === text.slice(0, 60)) await session.update({ title: "Untitled" })
+  // The answer may have gone with another question that it answered too.
+  const reply = messages.querySelector(`[data-seq="${question.seq}"] ~ :not(.user)`)
+  const hasNoAnswer = reply?.matches(".removed:has(+ .user)")
+  let ranges = hasNoAnswer ? [[question.seq, question.seq]] : await settleTurn(chat, question.seq)
+  for (let record = await session.get(); record; ) {
+    for (const [from, to] of ranges) await session.redact(from, to, { forks: true })
+    if (record.title === titleOf(text)) await session.update({ title: "Untitled" })
     // If this chat has inherited the question, its source has it too.
-    to = Math.min(to, record.forked_from?.seq ?? 0)
-    if (to < question.seq) return
+    const last = record.forked_from?.seq ?? 0
+    ranges = ranges.filter(([from]) => from <= last).map(([from, to]) => [from, Math.min(to, last)])
+    if (!ranges.length) return
     session = starcite.session(record.forked_from.session)
     record = await session.get().catch(error => {
       if (error.code !== "session_not_found") throw error
@@ -128,53 +142,94 @@ function cancelEdit() {
   find("text").value = ""
 }
 
-async function send() {
-  const text = find("text").value
-  const title = text.slice(0, 60)
-  // The form rejects an empty field, so a double click sends only one message.
-  find("text").value = find("trouble").textContent = ""
-  scrollToEnd()
-  try {
-    // Editing a message forks the chat just before that message.
-    if (edited) chat = await chat.fork({ seq: edited.seq - 1, title })
-    chat ||= await starcite.create({ title, metadata: { app: "chat" } })
-    await chat.append("message", { text })
-  } catch (error) {
-    find("text").value = text
-    throw error
-  }
-  cancelEdit()
-  location.hash = encodeURIComponent(chat.id)
+/** The start of a text, without a part of a character. */
+function titleOf(text) {
+  const cut = new Intl.Segmenter().segment(text).containing(TITLE_LENGTH_MAX)
+  return text.slice(0, cut?.index)
 }
 
-/** Shows any error except AbortError, which the page causes by closing its own streams. */
+function send() {
+  const message = { text: find("text").value, from: view, replacedSeq: edited?.seq }
+  cancelEdit()
+  // The form rejects an empty field, so a double click sends only one message.
+  find("text").value = ""
+  unsent.add(message)
+  showUnsent()
+  scrollToEnd()
+  sending = sending.then(() => attempt(() => deliver(message)))
+}
+
+async function deliver(message) {
+  const { text, from, replacedSeq } = message
+  const title = titleOf(text)
+  try {
+    // Editing a message forks the chat just before that message.
+    if (replacedSeq) from.target = await from.target.fork({ seq: replacedSeq - 1, title })
+    from.target ||= await starcite.create({ title, metadata: { app: "chat" } })
+    if (from === view) location.hash = encodeURIComponent(from.target.id)
+    await from.target.append("message", { text })
+  } catch (error) {
+    find("text").value = `${text} ${find("text").value}`.trim()
+    throw error
+  } finally {
+    unsent.delete(message)
+    showUnsent()
+  }
+}
+
+function showUnsent() {
+  const own = [...unsent].filter(({ from }) => from === view || from.target?.id === view.id)
+  const items = own.map(message => (message.item ??= create("li", { textContent: message.text })))
+  find("unsent").replaceChildren(...items)
+}
+
+/** Runs a user's action, and shows its error in place of the last one. */
 async function attempt(work) {
+  find("trouble").textContent = ""
   try {
     await work()
   } catch (error) {
-    // The chat was deleted, and a new chat has reused its id.
-    if (error.code === "resume_invalidated") {
-      view = undefined
-      return start()
-    }
-    if (error.name !== "AbortError") find("trouble").textContent = error.message
-    if (["session_deleted", "session_not_found"].includes(error.code)) location.hash = ""
+    find("trouble").textContent = error.message
   }
+  refreshChats()
 }
 
-/** Without TLS, browsers allow six connections to a server. A hidden tab releases its streams. */
-const streams = [show]
+/**
+ * Follows the chat in the URL. Without TLS, browsers allow six connections to a server. So a window
+ * holds only this stream, and a hidden tab releases it.
+ */
 let shown = new AbortController()
-function start() {
+async function start() {
   shown.abort()
   shown = new AbortController()
   const { signal } = shown
-  if (!document.hidden) streams.forEach(stream => attempt(() => stream(signal)))
+  const id = decodeURIComponent(location.hash.slice(1))
+  // A tab that was hidden keeps its messages, and resumes at its cursor.
+  if (view?.id !== id) openChat(id)
+  if (!id || document.hidden) return
+  try {
+    await follow(signal)
+  } catch (error) {
+    if (signal.aborted) return
+    // The chat was deleted, and a new chat has reused its id.
+    if (error.code === "resume_invalidated") {
+      openChat(id)
+      return start()
+    }
+    if (["session_deleted", "session_not_found"].includes(error.code)) openNew()
+    find("trouble").textContent = error.message
+  }
+}
+
+function openNew() {
+  shown.abort()
+  location.hash = ""
+  openChat("")
 }
 
 find("write").onsubmit = event => {
   event.preventDefault()
-  attempt(send)
+  send()
 }
 for (const suggestion of find("welcome").querySelectorAll("button")) {
   suggestion.onclick = event => {
@@ -196,36 +251,47 @@ find("text").onkeydown = ({ key }) => {
 }
 find("stop").onclick = () => attempt(() => chat.stop())
 document.addEventListener("visibilitychange", start)
-addEventListener("hashchange", () => {
-  cancelEdit()
-  start()
+addEventListener("hashchange", start)
+addEventListener("beforeunload", event => {
+  if (unsent.size) event.preventDefault()
 })
-start()
 
-let chats = new Map()
-let listed, switchedSeq
+let listing = new AbortController()
+let listTimer
 
-/** Lists the chats, most recently active first, and refreshes the list after each change. */
-async function list(signal) {
-  const query = { order: "recent", limit: 50, metadata: { app: "chat" }, signal }
-  for await (const _ of starcite.changes({ signal })) {
-    const recent = new Map()
-    for await (const session of starcite.list(query)) {
-      if (recent.set(session.id, session).size === query.limit) break
-    }
-    chats = recent
-    // New rows would take the keyboard's focus away, so unchanged rows stay.
-    const rows = JSON.stringify([chat?.id, [...chats.values()].map(({ id, title }) => [id, title])])
-    if (rows !== listed) find("chats").replaceChildren(...[...chats.values()].map(row))
-    listed = rows
-    messages.querySelectorAll(".user").forEach(showBranches)
-  }
+/** Lists all chats now, and again after a pause. A stream of changes would hold a connection. */
+async function refreshChats() {
+  clearTimeout(listTimer)
+  listing.abort()
+  if (document.hidden) return
+  listing = new AbortController()
+  const { signal } = listing
+  const query = { order: "recent", limit: 1000, metadata: { app: "chat" }, signal }
+  const recent = await Array.fromAsync(impatient.list(query)).catch(() => undefined)
+  if (signal.aborted) return
+  listTimer = setTimeout(refreshChats, LIST_INTERVAL_MS)
+  const wasOffline = find("offline").textContent !== ""
+  const notice = recent ? "" : "The server does not respond. Your messages wait until it is back."
+  if (wasOffline !== !recent) find("offline").textContent = notice
+  if (!recent) return
+  chats = new Map(recent.map(session => [session.id, session]))
+  showChats()
+  // The chat's stream may be pausing for seconds before its next attempt.
+  if (wasOffline) start()
 }
 
-function row({ id, title }) {
-  const item = create("li")
+function showChats() {
+  // New rows would take the keyboard's focus away, so unchanged rows stay.
+  const rows = JSON.stringify([view.id, [...chats.values()].map(({ id, title }) => [id, title])])
+  if (rows !== listed) find("chats").replaceChildren(...[...chats.values()].map(row))
+  listed = rows
+  messages.querySelectorAll(".user").forEach(showBranches)
+}
+
+function row(session) {
+  const [item, id, title] = [create("li"), session.id, session.title || "Untitled"]
   const link = create("a", { href: `#${encodeURIComponent(id)}`, textContent: title })
-  if (id === chat?.id) link.ariaCurrent = "page"
+  if (id === view.id) link.ariaCurrent = "page"
   item.append(link, button("×", `Delete ${title}`, () => remove(id, title)))
   return item
 }
@@ -255,11 +321,12 @@ function showBranches(question) {
   question.querySelector(".branches")?.remove()
   const index = ids.indexOf(origin(view.id, seq))
   if (ids.length < 2 || index < 0) return
-  const open = id => () => {
+  const switchTo = id => () => {
     switchedSeq = seq
     location.hash = encodeURIComponent(id)
   }
-  const arrow = (text, label, id) => Object.assign(button(text, label, open(id)), { disabled: !id })
+  const arrow = (text, label, id) =>
+    Object.assign(button(text, label, switchTo(id)), { disabled: !id })
   const arrows = create("span", { className: "branches" })
   arrows.append(arrow("‹", "Previous branch", ids[index - 1]), `${index + 1} / ${ids.length}`)
   arrows.append(arrow("›", "Next branch", ids[index + 1]))
@@ -271,16 +338,17 @@ function showBranches(question) {
 
 async function remove(id, title) {
   if (!confirm(`Delete “${title}”? This cannot be undone.`)) return
-  if (id === chat?.id) location.hash = ""
+  if (id === view.id) openNew()
   await starcite.session(id).delete()
 }
 
 find("new").onclick = () => {
-  location.hash = ""
+  openNew()
   find("text").focus()
 }
 new MutationObserver(changes => {
   for (const { addedNodes } of changes) addedNodes.forEach(showBranches)
 }).observe(messages, { childList: true })
-streams.push(list)
+document.addEventListener("visibilitychange", refreshChats)
 start()
+refreshChats()
