@@ -1,6 +1,7 @@
 //! The subscriptions of all tenants: their shared bound, and the operator's list.
 
 use http::Problem;
+use http::link::Denial;
 use model::command::Principal;
 use model::intent::CallerName;
 use model::limits::SUBSCRIPTIONS_MAX;
@@ -8,6 +9,7 @@ use model::limits::shares::{Bound, Holder, Ledger};
 use serde_json::{Value, json};
 use sessions::Shared;
 use sessions::system::now;
+use ureq::http::Uri;
 
 use super::state::Delivery;
 use super::store::{Record, Store};
@@ -28,7 +30,6 @@ pub(crate) async fn list_all(shared: &Shared) -> Result<Value, Problem> {
     Ok(json!({"feeds": feeds}))
 }
 
-/// Omits a webhook's URL, which can contain a secret.
 fn summary(shared: &Shared, record: &Record) -> Value {
     let Record { id, subscription, creator, created_at, .. } = record;
     let (names, feed) = (CallerName::of(creator), subscription.feed.as_ref());
@@ -37,8 +38,14 @@ fn summary(shared: &Shared, record: &Record) -> Value {
         (None, Delivery::Webhook(_)) => "webhook",
         (None, Delivery::Pull(_)) => "pull-wake",
     };
-    let is_suspended =
-        record.denial(shared).is_some() || !shared.gate.allows_subscription_of(creator);
+    let stop_reason = match record.denial(shared) {
+        _ if !shared.gate.allows_subscription_of(creator) => Some("forbidden"),
+        Some(Denial::Revoked) => Some("revoked"),
+        Some(Denial::Suspended) => Some("suspended"),
+        None => None,
+    };
+    // No driver looks for the changes of a stopped feed, so only a batch proves that some wait.
+    let measured = feed.filter(|feed| stop_reason.is_none() || feed.has_work());
     json!({
         "id": id,
         "tenant_id": creator.tenant_id,
@@ -46,11 +53,20 @@ fn summary(shared: &Shared, record: &Record) -> Value {
         "type": kind,
         "pattern": subscription.settings.pattern,
         "created_at": created_at.to_string(),
-        "suspended": is_suspended,
+        "webhook_origin": webhook_origin(&subscription.settings.delivery),
+        "suspended": stop_reason.is_some(),
+        "stop_reason": stop_reason,
         "failure": record.failure(shared),
-        "lag_seconds": feed.map(|feed| feed.deliveries.lag_seconds(now().0)),
-        "has_pending": feed.map(|feed| feed.has_work()),
+        "lag_seconds": measured.map(|feed| feed.deliveries.lag_seconds(now().0)),
+        "has_pending": measured.map(|feed| feed.has_work()),
         "deliveries": feed.map(|feed| feed.deliveries.count),
         "stuck": feed.map(|feed| feed.deliveries.is_stuck()),
     })
+}
+
+/// Omits the path and the query of the URL, which can contain a secret.
+fn webhook_origin(delivery: &Delivery) -> Option<String> {
+    let Delivery::Webhook(url) = delivery else { return None };
+    let uri: Uri = url.parse().ok()?;
+    Some(format!("{}://{}", uri.scheme_str()?, uri.authority()?))
 }

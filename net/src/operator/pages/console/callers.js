@@ -26,10 +26,14 @@ export function callersView(_query, signal) {
     async load() {
       /** @type {Callers} */
       const { node, tenants, principals, suspended } = await request("callers", { signal })
-      const suspensions = table(suspended, [
-        ["Caller", name],
-        ["", resumeButton, "action"],
-      ])
+      const suspensions = table(
+        suspended,
+        [
+          ["Caller", name],
+          ["", resumeButton, "action"],
+        ],
+        key,
+      )
       update(scope, `The heaviest callers of node ${node}. Each node counts its own.`)
       update(
         body,
@@ -44,7 +48,8 @@ export function callersView(_query, signal) {
 /** @param {Caller[]} callers */
 function callerTable(callers) {
   if (!callers.length) return empty("This node has counted no callers.")
-  return table(callers, [
+  /** @type {import("./dom.js").Column<Caller>[]} */
+  const columns = [
     ["Caller", name],
     ["Requests/s", caller => count(caller.requests_per_second), "number"],
     ["Requests", caller => count(caller.requests), "number"],
@@ -58,8 +63,12 @@ function callerTable(callers) {
       caller => (caller.suspended ? badge("suspended", "bad") : suspendButton(caller)),
       "action",
     ],
-  ])
+  ]
+  return table(callers, columns, key)
 }
+
+/** @param {CallerName} caller */
+const key = ({ tenant_id, principal }) => JSON.stringify([tenant_id, principal])
 
 /** @param {CallerName} caller */
 function name({ tenant_id, principal }) {

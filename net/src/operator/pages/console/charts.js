@@ -2,7 +2,7 @@
 
 /* global uPlot */
 import { card, h } from "./dom.js"
-import { clock, compact } from "./format.js"
+import { clock } from "./format.js"
 
 const HEIGHT = 200
 const FONT = "12px system-ui, sans-serif"
@@ -15,13 +15,12 @@ const color =
 
 /**
  * @param {string} title
- * @param {string} unit follows each value
+ * @param {(value: number) => string} withUnit
  * @param {[label: string, variable: string][]} lines with the variables of their colours
  * @param {AbortSignal} signal removes the chart
  */
-export function chart(title, unit, lines, signal) {
+export function chart(title, withUnit, lines, signal) {
   const frame = h("div", "chart")
-  const withUnit = (/** @type {number} */ value) => compact(value) + unit
   const axis = { stroke: color("--muted"), font: FONT, gap: 10, ticks: { show: false } }
   /** @type {uPlot.Series[]} */
   const series = lines.map(([label, variable]) => ({

@@ -24,31 +24,54 @@ export function update(parent, ...children) {
   patchChildren(parent, h("div", {}, ...children))
 }
 
+/**
+ * A node is reused only for one with the same key, so that a button never changes its target.
+ * @param {Node} node
+ */
+const keyOf = node =>
+  node instanceof HTMLElement ? (node.dataset.key ?? node.dataset.post) : undefined
+
 /** @param {Element} shown @param {Element} wanted */
 function patchChildren(shown, wanted) {
-  const [before, after] = [[...shown.childNodes], [...wanted.childNodes]]
-  before.slice(after.length).forEach(node => node.remove())
-  after.forEach((node, index) => (before[index] ? patch(before[index], node) : shown.append(node)))
+  const unused = Map.groupBy(shown.childNodes, keyOf)
+  const nodes = [...wanted.childNodes].map(node => {
+    const old = unused.get(keyOf(node))?.shift()
+    return old ? patch(old, node) : node
+  })
+  for (const node of [...unused.values()].flat()) node.remove()
+
+  // A node that is moved loses the focus, so the others move around that one.
+  const focused = nodes.find(node => node.contains(document.activeElement))
+  let next = shown.firstChild
+  for (const node of nodes) {
+    if (node === next || node === focused) next = node.nextSibling
+    else shown.insertBefore(node, next)
+  }
 }
 
-/** @param {ChildNode} shown @param {ChildNode} wanted */
+/** Returns the node that is shown afterwards. @param {ChildNode} shown @param {ChildNode} wanted */
 function patch(shown, wanted) {
-  if (shown.isEqualNode(wanted)) return
+  if (shown.isEqualNode(wanted)) return shown
   const areElements = shown instanceof Element && wanted instanceof Element
-  if (!areElements || shown.tagName !== wanted.tagName) return shown.replaceWith(wanted)
+  if (!areElements || shown.tagName !== wanted.tagName) {
+    shown.replaceWith(wanted)
+    return wanted
+  }
   for (const name of shown.getAttributeNames()) {
     // The reader decides which details are open.
     if (name !== "open" && !wanted.hasAttribute(name)) shown.removeAttribute(name)
   }
   for (const { name, value } of wanted.attributes) shown.setAttribute(name, value)
   patchChildren(shown, wanted)
+  return shown
 }
 
 /** @param {string} title @param {...Child} beside */
 export const heading = (title, ...beside) => h("header", "heading", h("h1", {}, title), beside)
 
 /** @param {string} title @param {...(Child | Child[])} children */
-export const card = (title, ...children) => h("section", "card", h("h2", {}, title), ...children)
+export const card = (title, ...children) =>
+  h("section", { class: "card", "data-key": title }, h("h2", {}, title), ...children)
 
 /** @param {string} text @param {Tone} tone */
 export const badge = (text, tone) => h("span", `badge ${tone}`, text)
@@ -61,6 +84,10 @@ export const muted = text => h("span", "muted", text)
 
 /** @param {string} text */
 export const empty = text => h("p", "empty", text)
+
+/** Shows what stands between backticks as code. @param {string} text */
+export const withCode = text =>
+  text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part))
 
 /** A value with a smaller line below. @param {Child} value @param {Child} detail */
 export const stacked = (value, detail) => h("div", "stacked", value, h("small", {}, detail))
@@ -93,10 +120,16 @@ export const action = (label, path, question) =>
 
 /**
  * @template Row
- * @param {Row[]} rows
- * @param {[string, (row: Row) => Child | Child[], ("number" | "action")?][]} columns
+ * @typedef {[string, (row: Row) => Child | Child[], ("number" | "action")?]} Column
  */
-export function table(rows, columns) {
+
+/**
+ * @template Row
+ * @param {Row[]} rows
+ * @param {Column<Row>[]} columns
+ * @param {(row: Row) => string} [key] identifies a row whose position can change
+ */
+export function table(rows, columns, key) {
   const head = h(
     "tr",
     {},
@@ -107,7 +140,7 @@ export function table(rows, columns) {
     const cells = columns.map(([name, cell, kind = ""]) =>
       h("td", { class: kind, "data-name": name }, cell(row)),
     )
-    return h("tr", {}, cells)
+    return h("tr", key ? { "data-key": key(row) } : {}, cells)
   })
   return h("div", "rows", h("table", {}, h("thead", {}, head), h("tbody", {}, body)))
 }

@@ -1,11 +1,21 @@
 // All feeds and subscriptions, with their lag.
 
 import { request } from "./api.js"
-import { badge, empty, h, heading, muted, stacked, table, update } from "./dom.js"
+import { badge, empty, h, heading, muted, stacked, table, update, withCode } from "./dom.js"
 import { count, duration } from "./format.js"
 
 /** From this lag on, `starcite status` warns too. */
 const LAGGING_SECONDS = 300
+
+/** @type {Record<string, string | undefined>} */
+const REMEDIES = {
+  revoked: "Send its `PUT` request again with a valid token, or delete it.",
+  suspended: "Resume its creator or its tenant on the page Callers.",
+  forbidden: "Only services may have subscriptions. Delete it with a service's token.",
+  stuck: "Look for the error in its worker's log.",
+  failing: "Repair its webhook, or delete it.",
+  behind: "Start its worker, make the worker faster, or delete the feed if it is unused.",
+}
 
 /** @param {URLSearchParams} _query @param {AbortSignal} signal @returns {View} */
 export function feedsView(_query, signal) {
@@ -27,9 +37,9 @@ export function feedsView(_query, signal) {
       update(
         body,
         table(feeds, [
-          ["Feed", feed => stacked(feed.id, feed.type)],
-          ["State", feed => stacked(badge(...state(feed)), feed.failure)],
-          ["Lag", ({ lag_seconds: lag }) => (lag === null ? "–" : duration(lag)), "number"],
+          ["Feed", feed => stacked(feed.id, [feed.type, target(feed)].filter(Boolean).join(" · "))],
+          ["State", stateCell],
+          ["Lag", lag, "number"],
           ["Attempts", ({ deliveries }) => (deliveries ? count(deliveries) : "–"), "number"],
           ["Sessions", ({ pattern }) => (pattern ? h("code", {}, pattern) : "–")],
           ["Creator", feed => stacked(feed.creator, feed.tenant_id)],
@@ -39,9 +49,26 @@ export function feedsView(_query, signal) {
   }
 }
 
+/** The server omits a URL's path, which can hold a secret. @param {Feed} feed */
+const target = feed => feed.webhook_origin && `${feed.webhook_origin}/…`
+
+/** @param {Feed} feed */
+function lag({ lag_seconds: seconds, stop_reason }) {
+  if (seconds !== null) return duration(seconds)
+  return stop_reason ? "unknown" : "–"
+}
+
+/** @param {Feed} feed */
+function stateCell(feed) {
+  const [name, tone] = state(feed)
+  const remedy = REMEDIES[feed.stop_reason ?? name]
+  const advice = remedy && h("p", "remedy", h("b", {}, "What to do: "), withCode(remedy))
+  return stacked(badge(name, tone), h("div", {}, feed.failure, advice))
+}
+
 /** @param {Feed} feed @returns {[string, Tone]} */
 function state(feed) {
-  if (feed.suspended) return ["suspended", "bad"]
+  if (feed.stop_reason) return ["stopped", "bad"]
   if (feed.stuck) return ["stuck", "bad"]
   if (feed.failure) return ["failing", "bad"]
   if (feed.lag_seconds === null) return ["active", "plain"]

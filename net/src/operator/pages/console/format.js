@@ -33,6 +33,9 @@ export function duration(seconds) {
   return minutes ? `${minutes} min` : `${count(seconds)} s`
 }
 
+/** @param {number} ms */
+export const latency = ms => (ms < 1000 ? `${compact(ms)} ms` : `${compact(ms / 1000)} s`)
+
 /** @param {string | number} time */
 export const date = time => dates.format(new Date(time))
 

@@ -5,6 +5,7 @@ import { callersView } from "./callers.js"
 import { badge, update } from "./dom.js"
 import { feedsView } from "./feeds.js"
 import { clock } from "./format.js"
+import { remember } from "./history.js"
 import { nodesView } from "./nodes.js"
 import { overviewView } from "./overview.js"
 import { verdictTone } from "./problems.js"
@@ -90,6 +91,7 @@ async function loadOverview(view, signal) {
   /** @type {Overview} */
   const overview = await request("overview", { signal })
   latest = { overview, time: Date.now() }
+  remember(overview.nodes)
   update(find("offline"))
   update(find("verdict"), badge(overview.verdict, verdictTone(overview.verdict)))
   update(find("node"), `Served by node ${overview.node}`)

@@ -27,29 +27,33 @@ export function nodesView() {
   return {
     title: "Nodes",
     content: [heading("Nodes"), body],
-    show({ nodes }) {
+    show(overview) {
+      const { nodes } = overview
       const cards = nodes.map(node =>
         nodeCard(
           node,
           previous.find(it => it.node === node.node),
         ),
       )
-      update(body, h("section", "card", nodeTable(nodes)), h("div", "pair", cards))
+      update(body, h("section", "card", nodeTable(overview)), h("div", "pair", cards))
       previous = nodes
     },
   }
 }
 
-/** @param {ClusterNode[]} nodes */
-export function nodeTable(nodes) {
+/** @param {Overview} overview */
+export function nodeTable({ nodes, groups_without_leader: leaderless }) {
+  // Only leaders report their groups' members, and what each of them lacks.
+  const groups = (/** @type {ClusterNode} */ node) =>
+    leaderless && !node.report ? "–" : `${node.leads} of ${node.groups}`
   const element = table(nodes, [
     [
       "Node",
       ({ node, address, zone }) => stacked(node, [address, zone].filter(Boolean).join(" · ")),
     ],
     ["State", stateBadge],
-    ["Groups led", node => (node.data ? `${node.leads} of ${node.groups}` : "router"), "number"],
-    ["Entries behind", node => count(node.lag_entries), "number"],
+    ["Groups led", node => (node.data ? groups(node) : "router"), "number"],
+    ["Entries behind", node => (leaderless ? "–" : count(node.lag_entries)), "number"],
     ["Disk", disk],
     ["Memory", ({ report }) => (report?.memory_bytes ? size(report.memory_bytes) : "–"), "number"],
     ["Version", ({ report }) => report?.version ?? "–"],

@@ -2,12 +2,10 @@
 
 import { chart } from "./charts.js"
 import { card, facts, h, heading, stacked, tabs, update } from "./dom.js"
-import { compact, count, plural } from "./format.js"
+import { compact, count, latency, plural } from "./format.js"
+import { recall } from "./history.js"
 import { nodeTable } from "./nodes.js"
 import { problemList } from "./problems.js"
-
-/** How many intervals a node keeps. */
-const POINTS = 60
 
 const sum = (/** @type {number[]} */ numbers) => numbers.reduce((all, one) => all + one, 0)
 
@@ -19,27 +17,28 @@ export function overviewView(query, signal) {
     h("div", "tiles"),
     h("div", "stack"),
   ]
-  const rate = chart("Events appended", "/s", [["All nodes", "--accent"]], signal)
-  const latency = chart(
+  const perSecond = (/** @type {number} */ events) => `${compact(events)}/s`
+  const rate = chart("Events appended", perSecond, [["All nodes", "--accent"]], signal)
+  const slowest = chart(
     "Append latency of the slowest node",
-    " ms",
+    latency,
     [
       ["p99", "--second"],
       ["p50", "--accent"],
     ],
     signal,
   )
-  const ranges = h("div")
-  const charts = h("div", "pair", rate.element, latency.element)
+  const [ranges, gaps] = [h("div"), h("p", "notice info")]
+  const charts = h("div", "pair", rate.element, slowest.element)
   return {
     title: "Overview",
-    content: [heading("Overview", ranges), problems, tiles, charts, rest],
+    content: [heading("Overview", ranges), problems, tiles, gaps, charts, rest],
     show(overview) {
       const { nodes, leaders } = overview
-      const { times, rates, p50, p99 } = combine(nodes, isHour)
+      const { times, rates, p50, p99, missing } = combine(nodes, isHour)
       rate.plot.setData([times, rates])
-      latency.plot.setData([times, p99, p50])
-      const [lastRate, lastP99] = [rates[POINTS - 1], p99[POINTS - 1]]
+      slowest.plot.setData([times, p99, p50])
+      const [lastRate, lastP99] = [rates.at(-1) ?? null, p99.at(-1) ?? null]
       const ready = nodes.filter(node => node.state === "ready")
       update(
         ranges,
@@ -48,18 +47,19 @@ export function overviewView(query, signal) {
           ["1 hour", "#/?range=hour", isHour],
         ]),
       )
+      update(gaps, missing.map(gapText).join(" "))
       update(problems, problemList(overview))
       update(
         tiles,
         facts({
           "Events per second": lastRate === null ? "–" : compact(lastRate),
-          "Append p99": lastP99 === null ? "–" : `≤ ${compact(lastP99)} ms`,
+          "Append p99": lastP99 === null ? "–" : `≤ ${latency(lastP99)}`,
           "Open tails": count(sum(nodes.map(node => node.report?.tails ?? 0))),
           "Nodes ready": `${ready.length} / ${nodes.length}`,
           "Groups with a leader": `${leaders.filter(Boolean).length} / ${leaders.length}`,
         }),
       )
-      update(rest, card("Nodes", nodeTable(nodes)), card("Cluster", clusterFacts(overview)))
+      update(rest, card("Nodes", nodeTable(overview)), card("Cluster", clusterFacts(overview)))
     },
   }
 }
@@ -69,23 +69,23 @@ export function overviewView(query, signal) {
  * @param {ClusterNode[]} nodes @param {boolean} isHour
  */
 function combine(nodes, isHour) {
-  const seconds = isHour ? 60 : 10
-  const histories = nodes.map(
-    ({ report }) => (isHour ? report?.minutes : report?.ten_seconds) ?? [],
-  )
-  const points = Array.from({ length: POINTS }, (_, index) =>
-    histories.map(it => it.at(index - POINTS)).filter(it => it !== undefined),
-  )
+  const { seconds, times, points, missing } = recall(nodes, isHour ? "minutes" : "ten_seconds")
   const highest = (/** @type {1 | 2} */ field) =>
     points.map(all => Math.max(0, ...all.map(it => it[field] ?? 0)) || null)
-  const now = Math.floor(Date.now() / 1000)
   return {
-    times: points.map((_, index) => now - (POINTS - 1 - index) * seconds),
+    times,
+    missing,
     rates: points.map(all => (all.length ? sum(all.map(([events]) => events)) / seconds : null)),
     p50: highest(1),
     p99: highest(2),
   }
 }
+
+/** @param {ClusterNode} node */
+const gapText = ({ node, report }) =>
+  report
+    ? `The charts lack node ${node} before its last start.`
+    : `The charts lack node ${node}, which sends no report.`
 
 /** @param {Overview} overview */
 function clusterFacts(overview) {
@@ -93,7 +93,7 @@ function clusterFacts(overview) {
     const backlog = pending === null ? "Backlog unknown" : `${plural(pending, "event")} to copy`
     return stacked(place, advice ? `${backlog}; ${advice}` : backlog)
   })
-  const minutes = overview.nodes.flatMap(node => node.report?.minutes ?? [])
+  const minutes = recall(overview.nodes, "minutes").points.flat()
   const unlessZero = (/** @type {number | undefined} */ number) => (number ? count(number) : null)
   return facts({
     Archive: archives.length ? h("div", {}, archives) : "None: the nodes keep all events",

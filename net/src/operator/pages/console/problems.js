@@ -1,6 +1,6 @@
 // The cluster's problems, each with its remedy.
 
-import { h, link } from "./dom.js"
+import { h, link, withCode } from "./dom.js"
 
 const MORE_SESSION_MEMORY =
   "Raise `STARCITE_SESSION_STORE_MAX_SIZE`, delete sessions, or add nodes."
@@ -129,8 +129,8 @@ const CAUSES = {
     "callers",
   ],
   subscriptions_fail: [
-    "A subscription fails",
-    "Repair its webhook, or delete the subscription.",
+    "A subscription fails or is stopped",
+    "Take the step that its row names, or delete the subscription.",
     "feeds",
   ],
   feed_stuck: ["A feed is stuck", "Look for the error in its worker's log.", "feeds"],
@@ -156,7 +156,7 @@ export function problemList({ problems, causes = [], verdict }) {
     const lines = texts.map(text =>
       h("p", {}, text.replace(/^warning on (?:(\S+): it(?= ))?/, "$1")),
     )
-    const steps = remedy?.split("`").map((text, index) => (index % 2 ? h("code", {}, text) : text))
+    const steps = remedy && withCode(remedy)
     const more = page && link(`#/${page}`, `Show ${page}`)
     const advice = steps && h("p", "remedy", h("b", {}, "What to do: "), steps, " ", more)
     return h("li", `notice ${tone}`, h("h2", {}, title), lines, advice)

@@ -26,7 +26,7 @@ export function sessionView(query, signal) {
   const id = query.get("id") ?? ""
   const [from, before] = ["from", "before"].map(name => Number(query.get(name)) || null)
   const view = query.get("view") === "raw" ? "raw" : null
-  const isLive = !from && !before
+  const isLatest = !from && !before
   const [title, events, about, forks] = [
     h("div", {}, heading(id)),
     h("div", {}, empty("Loading…")),
@@ -65,7 +65,8 @@ export function sessionView(query, signal) {
     // Redacted text must leave the page.
     const isStale =
       news.next_cursor !== null || news.events.some(it => it.type === "events.redacted")
-    if (isStale || (isLive && !(await old.excerpt.follow()))) return readAll(session)
+    const showsEnd = isLatest || old.excerpt.last >= old.session.last_seq
+    if (isStale || (showsEnd && !(await old.excerpt.follow()))) return readAll(session)
     const all = [...old.runEvents, ...news.events]
     const hasEarlierRuns = old.hasEarlierRuns || all.length > RUN_EVENTS_MAX
     return { ...old, session, runEvents: all.slice(-RUN_EVENTS_MAX), hasEarlierRuns }

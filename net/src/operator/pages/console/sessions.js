@@ -27,7 +27,7 @@ export function sessionBadges(session) {
 /** @param {URLSearchParams} query @param {AbortSignal} signal @returns {View} */
 export function sessionsView(query, signal) {
   const [search, cursor] = [query.get("search") ?? "", query.get("cursor")]
-  const placeholder = "Id, title, owner or tenant"
+  const placeholder = "Id, title, tenant or user:ID"
   const input = h("input", {
     type: "search",
     value: search,
@@ -37,7 +37,10 @@ export function sessionsView(query, signal) {
   const form = h("form", "search", input, h("button", {}, "Search"))
   form.onsubmit = event => {
     event.preventDefault()
+    const before = location.hash
     location.hash = withQuery("#/sessions", { search: input.value.trim() })
+    // The same search must ask the server again.
+    if (location.hash === before) dispatchEvent(new Event("hashchange"))
   }
   const body = h("section", "card", empty("Loading…"))
   return {
@@ -64,11 +67,18 @@ export function sessionsView(query, signal) {
           "footer",
           "pager",
           muted(`${scope}, most recently active first`),
+          search && !owner && ownerHint(search),
           next && link(next, "Older sessions →"),
         ),
       )
     },
   }
+}
+
+/** @param {string} id */
+function ownerHint(id) {
+  const search = `user:${id}`
+  return link(withQuery("#/sessions", { search }), `Find all sessions of ${search}`)
 }
 
 /** @param {Session} session @param {string} search */

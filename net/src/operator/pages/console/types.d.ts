@@ -99,7 +99,8 @@ interface Feed {
   creator: string
   type: string
   pattern: string | null
-  suspended: boolean
+  webhook_origin: string | null
+  stop_reason: "revoked" | "suspended" | "forbidden" | null
   failure: string | null
   lag_seconds: number | null
   has_pending: boolean | null

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{await_none, await_text, check_width, click, open, submit};
+use super::{await_none, await_text, check_width, click, import, open, submit};
 use crate::harness::browser::Browser;
 use crate::harness::http::Request;
 use crate::harness::server::Server;
@@ -30,8 +30,7 @@ fn messages_and_tools_become_turns(page: &mut Browser) {
     ).map(({ role, parts, isReplaced }) => `${isReplaced ? 'replaced ' : ''}${role}: ` + parts
         .filter(it => it.text || it.kind === 'call')
         .map(it => [it.kind, it.name, it.text].filter(Boolean).join(' ')).join(', '))";
-    page.value("import('/console/turns.js').then(module => Object.assign(window, module))");
-    page.await_true("'foldTurns' in window");
+    import(page, "turns");
     for case in serde_json::from_str::<Vec<Value>>(include_str!("turns.json")).unwrap() {
         assert_eq!(page.value(&format!("({SUMMARIZE})({case})")), case["turns"]);
     }
@@ -137,8 +136,14 @@ fn a_chat_is_shown_as_text_from_its_start_to_its_deletion(api: &Api, page: &mut 
 
     click(page, "nav a", "Sessions");
     await_text(page, "td", "providers");
-    submit(page, ".search input", "user:ann");
+    submit(page, ".search input", "ann");
+    click(page, ".pager a", "Find all sessions of user:ann");
+    page.await_true("document.querySelector('.search input').value === 'user:ann'");
+    await_text(page, "td a", MARKUP);
     await_none(page, "td", "providers");
+    api.post("/v1/sessions", &json!({"title": "Newer", "owner": owner})).expect(201);
+    submit(page, ".search input", "user:ann");
+    await_text(page, "td a", "Newer");
     click(page, "td a", MARKUP);
     await_text(page, ".turn.user", &format!("**secret** {MARKUP}"));
     await_text(page, ".turn.assistant", &format!("{MARKUP} a (https://a.example)"));
@@ -150,6 +155,10 @@ fn a_chat_is_shown_as_text_from_its_start_to_its_deletion(api: &Api, page: &mut 
     await_text(page, "aside .badge", "running");
     check_width(page, "console-session");
 
+    // The page that begins at a running run follows its answer.
+    click(page, "aside a", "writer-1");
+    await_none(page, ".turn.user", "secret");
+    await_text(page, ".turn.assistant", "Blue");
     write(" light**");
     let end = json!({"status": "failed", "reason": "Quota exceeded"});
     api.post(&format!("/v1/sessions/{path}/runs/{run}/end"), &end).expect(200);
@@ -157,7 +166,8 @@ fn a_chat_is_shown_as_text_from_its_start_to_its_deletion(api: &Api, page: &mut 
     await_text(page, ".turn .notice", "Quota exceeded");
     await_text(page, "aside .badge", "failed");
 
-    click(page, ".turn a", "event 1");
+    click(page, ".pager a", "First");
+    click(page, ".turn.user a", "event 1");
     await_text(page, ".raw pre", &u64::MAX.to_string());
     click(page, "aside a", "Retry");
     await_text(page, "aside .badge", "cut by the fork");
