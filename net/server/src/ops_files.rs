@@ -14,6 +14,7 @@ use crate::secret;
 pub const TOKEN_FILE: &str = "ops-token";
 pub const ADDRESS_FILE: &str = "ops-address";
 pub const CERTIFICATE_FILE: &str = "ops-certificate";
+pub const SETTINGS_FILE: &str = "ops-settings";
 
 /// Creates a token for this start of the server and writes it to the data directory. If a full disk
 /// keeps the previous token in the file, that one stays valid.

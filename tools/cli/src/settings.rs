@@ -3,6 +3,7 @@
 
 pub(crate) mod env_file;
 pub(crate) mod env_flag;
+mod node_file;
 mod own_name;
 pub(crate) mod quotes;
 
@@ -112,15 +113,22 @@ fn has_data(dir: &str) -> bool {
 }
 
 /// The data directory of a server on this machine: the named one, else the one that `serve` would
-/// use in this environment.
+/// use in this environment. If that names none either, the packages' settings may.
 ///
 /// # Errors
 /// If variables contradict each other, or are not UTF-8.
 pub(crate) fn data_dir(named: Option<PathBuf>) -> Result<PathBuf, Failure> {
-    match named {
-        Some(named) => Ok(named),
-        None => Ok(config::data_dir(&of_process()?)?),
+    if let Some(named) = named {
+        return Ok(named);
     }
+
+    let environment = of_process()?;
+    let variables = [config::DATA_DIR, config::RAFT_DATA_DIR];
+    let is_set = variables.iter().any(|variable| environment.contains_key(variable.name));
+    if !is_set && let Some(packaged) = node_file::packaged_data_dir() {
+        return Ok(packaged);
+    }
+    Ok(config::data_dir(&environment)?)
 }
 
 /// The environment as `serve` would understand it.
@@ -128,7 +136,14 @@ pub(crate) fn data_dir(named: Option<PathBuf>) -> Result<PathBuf, Failure> {
 /// # Errors
 /// As above.
 pub(crate) fn of_process() -> Result<Environment, Failure> {
-    let mut environment = ServeFlags::default().over_process()?;
+    translated(ServeFlags::default().over_process()?)
+}
+
+/// [`translate`] without its warnings.
+///
+/// # Errors
+/// If variables contradict each other.
+pub(crate) fn translated(mut environment: Environment) -> Result<Environment, Failure> {
     translate(&mut environment)?;
     Ok(environment)
 }

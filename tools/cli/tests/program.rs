@@ -9,6 +9,7 @@ mod init;
 mod list;
 mod logging;
 mod migration;
+mod node_settings;
 mod ops;
 mod options;
 mod pinning;

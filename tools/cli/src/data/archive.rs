@@ -12,14 +12,14 @@ mod verify;
 use archive::{Browser, Sessions};
 use clap::{Args, Subcommand};
 use model::api::SessionRow;
-use model::config::{self, ArchiveSettings, Variable};
+use model::config::{self, Adapter, ArchiveSettings, Variable};
 use model::error::Fatal;
 use model::fork::is_keeper;
 use model::ids::{Micros, Seq, SessionId};
 use model::json::Json;
 use model::life::Life;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::base::failure::Failure;
 use crate::base::output;
@@ -39,7 +39,7 @@ enum Action {
     /// Show the archive's identity and layout, and whether it is readable. Warn if the keys of an
     /// S3 store cannot write or delete an object.
     Status,
-    /// List the sessions, one JSON object a line.
+    /// List the sessions and their owners, one JSON object a line.
     Ls,
     /// Print the events of a session, or those of all sessions from a period, one JSON object a
     /// line.
@@ -120,6 +120,12 @@ impl ArchiveFlags {
 impl Archive {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let settings = self.place.settings()?;
+        if settings.adapter == Adapter::None {
+            return Err(Failure::configuration(
+                "no archive is configured; name a server's settings with --env-file, or an \
+                 archive with --archive-dir or --s3-bucket",
+            ));
+        }
         let browser =
             Browser::new(&settings).map_err(|error| Failure::new(Fatal::Configuration, error))?;
         let given = |browser| GivenArchive::new(browser, &settings).map_err(Failure::failed);
@@ -200,6 +206,7 @@ struct Listed<'a> {
     id: &'a str,
     title: Option<&'a str>,
     tenant_id: &'a str,
+    owner: Value,
     /// Not parsed: it may hold half a surrogate pair.
     metadata: Json<'a>,
     created_at: String,
@@ -214,6 +221,7 @@ fn list(row: &SessionRow) -> Result<(), Failure> {
         id: row.id.as_str(),
         title: row.title.as_deref(),
         tenant_id: &row.creator.tenant_id,
+        owner: owner(row),
         metadata: Json::parse(&metadata).map_err(Failure::failed)?,
         created_at: row.created_at.to_string(),
         updated_at: row.updated_at.to_string(),
@@ -221,6 +229,10 @@ fn list(row: &SessionRow) -> Result<(), Failure> {
         archived: row.hidden,
     };
     output::line(&serde_json::to_string(&listed).map_err(Failure::failed)?)
+}
+
+fn owner(SessionRow { creator, .. }: &SessionRow) -> Value {
+    json!({"tenant_id": &*creator.tenant_id, "type": &*creator.kind, "id": &*creator.id})
 }
 
 /// Calls `each` for each session. Damaged ones are reported, and make the command fail at the end.

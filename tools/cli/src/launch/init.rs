@@ -183,8 +183,8 @@ impl Init {
         };
         let copies: String = config.cluster.nodes.iter().map(copy).collect();
         let (options, start) = match self.install_dir.as_str() {
-            INSTALL_DIR => ("-o starcite", "systemctl enable --now starcite".to_owned()),
-            _ => ("-D", format!("starcite serve --env-file {place}/starcite.env &")),
+            INSTALL_DIR => ("-g starcite -m 640", "systemctl enable --now starcite".to_owned()),
+            _ => ("-D -m 600", format!("starcite serve --env-file {place}/starcite.env &")),
         };
         // Elsewhere, `token` may not find the operator's token yet, or not at all.
         let is_usual = self.install_dir == INSTALL_DIR
@@ -207,7 +207,7 @@ Wrote {directory}. Clients need ca.pem. Keep this directory safe, and ca.key off
 Copy each node's directory to that node:
 {copies}
 On each node, with its own name in place of `{first}`:
-  install -b {options} -m 600 -t {place} {first}/*
+  install -b {options} -t {place} {first}/*
   {start}
 
 Then, on any node:

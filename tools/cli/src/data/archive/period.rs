@@ -169,9 +169,8 @@ impl Scan<'_> {
 
 impl<'a> Buffer<'a> {
     fn new(scan: &'a Scan<'a>, row: &'a SessionRow) -> Buffer<'a> {
-        let (session, created_at, creator) = (json!(row.id.as_str()), row.created_at, &row.creator);
-        let owner =
-            json!({"tenant_id": &*creator.tenant_id, "type": &*creator.kind, "id": &*creator.id});
+        let (session, created_at) = (json!(row.id.as_str()), row.created_at);
+        let owner = super::owner(row);
         let prefix = format!(
             r#"{{"session":{session},"session_created_at":"{created_at}","owner":{owner},"#
         );
