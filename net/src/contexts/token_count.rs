@@ -17,7 +17,6 @@ use bstr::ByteSlice;
 use model::config::Estimator;
 use runtime::rt;
 use sessions::events_page::Pacer;
-use tiktoken_rs::CoreBPE;
 
 use self::vocabulary::Vocabulary;
 
@@ -98,17 +97,17 @@ async fn characters(text: &str) -> u64 {
 
 /// An encoding whose tables are loaded on first use, on a thread of their own.
 struct Encoding {
-    tables: fn() -> &'static CoreBPE,
+    load: fn() -> Vocabulary,
     is_begun: AtomicBool,
     vocabulary: OnceLock<Vocabulary>,
 }
 
-static O200K: Encoding = Encoding::new(tiktoken_rs::o200k_base_singleton);
-static CL100K: Encoding = Encoding::new(tiktoken_rs::cl100k_base_singleton);
+static O200K: Encoding = Encoding::new(Vocabulary::o200k);
+static CL100K: Encoding = Encoding::new(Vocabulary::cl100k);
 
 impl Encoding {
-    const fn new(tables: fn() -> &'static CoreBPE) -> Encoding {
-        Encoding { tables, is_begun: AtomicBool::new(false), vocabulary: OnceLock::new() }
+    const fn new(load: fn() -> Vocabulary) -> Encoding {
+        Encoding { load, is_begun: AtomicBool::new(false), vocabulary: OnceLock::new() }
     }
 
     async fn count(&'static self, text: &str) -> u64 {
@@ -136,7 +135,7 @@ impl Encoding {
             return;
         }
         let load = || {
-            self.vocabulary.get_or_init(|| Vocabulary::new((self.tables)()));
+            self.vocabulary.get_or_init(self.load);
         };
         let thread = std::thread::Builder::new().name("tokenizer".to_owned());
         let work = move || {

@@ -43,13 +43,15 @@ fn texts_are_none() {
 }
 
 #[test]
-fn looked_up_words_leave_the_count_as_the_encoders() {
+fn texts_have_as_many_tokens_as_tiktoken_gives_them() {
     let words = " the| The| a| I| don| iPhone| HTTP| qzxv|abc|ABC|12345|'s|'t|'LL|é|\u{301}|漢字";
     let between = " |  |\n|\r\n|\t|\u{a0}|\u{2028}|,|.|/|\0|<|😀";
     let parts: Vec<_> = words.split('|').chain(between.split('|')).collect();
     let mut dice = Dice::unsalted(1);
-    for encoder in [tiktoken_rs::o200k_base_singleton(), tiktoken_rs::cl100k_base_singleton()] {
-        let vocabulary = Vocabulary::new(encoder);
+    for (vocabulary, encoder) in [
+        (Vocabulary::o200k(), tiktoken_rs::o200k_base_singleton()),
+        (Vocabulary::cl100k(), tiktoken_rs::cl100k_base_singleton()),
+    ] {
         for _ in 0..5_000 {
             let text: String = (0..dice.below(12)).map(|_| dice.pick(&parts)).collect();
             assert_eq!(vocabulary.count(&text), encoder.count_ordinary(&text), "{text:?}");

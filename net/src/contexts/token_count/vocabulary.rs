@@ -1,49 +1,73 @@
 //! Counts the tokens of a text in one of tiktoken's encodings.
 //!
-//! An encoder spends most of its time in the regular expression that splits the text. Most words of
-//! prose are one token each, so they are looked up, and only the text between them is encoded.
+//! tiktoken-rs splits a text into words by backtracking, which takes most of its time. An automaton
+//! does it here, since only one rule of the encodings looks ahead.
 
-use std::collections::HashSet;
+use regex_automata::meta::Regex;
+use regex_automata::{Anchored, Input};
+use rustc_hash::FxHashMap;
+use tiktoken_rs::{CoreBPE, Rank};
 
-use tiktoken_rs::CoreBPE;
+/// The last rules of both encodings, for white space that no other rule takes.
+const BLANK_RULES: &str = r"|\s+(?!\S)|\s+";
+/// The other rules of `cl100k_base`, which tiktoken-rs does not export.
+const CL100K_RULES: &str = concat!(
+    r"'(?i:[sdmt]|ll|ve|re)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}{1,3}",
+    r"| ?[^\s\p{L}\p{N}]+[\r\n]*|\s+$|\s*[\r\n]",
+);
 
 pub(super) struct Vocabulary {
-    encoder: &'static CoreBPE,
-    /// The tokens that are a space, an ASCII letter, and any number of lower-case ones. No encoding
-    /// splits such a word.
-    words: HashSet<Box<[u8]>, foldhash::fast::FixedState>,
+    /// Its first pattern has an encoding's rules, and its second replaces [`BLANK_RULES`].
+    words: Regex,
+    ranks: FxHashMap<Vec<u8>, Rank>,
 }
 
 impl Vocabulary {
-    pub(super) fn new(encoder: &'static CoreBPE) -> Vocabulary {
-        let tokens = (0..).map_while(|rank| encoder.decode_bytes(&[rank]).ok());
-        let words = tokens.filter(|token| {
-            matches!(&token[..], [b' ', first, rest @ ..]
-                if first.is_ascii_alphabetic() && rest.iter().all(u8::is_ascii_lowercase))
-        });
-        Vocabulary { encoder, words: words.map(Vec::into_boxed_slice).collect() }
+    pub(super) fn o200k() -> Vocabulary {
+        let rules = tiktoken_rs::O200K_BASE_PAT_STR.strip_suffix(BLANK_RULES);
+        let encoder = tiktoken_rs::o200k_base().expect("its tables are built in");
+        Vocabulary::new(rules.expect("an encoding never changes"), &encoder)
     }
 
-    pub(super) fn count(&self, text: &str) -> usize {
-        let bytes = text.as_bytes();
-        let (mut tokens, mut counted) = (0, 0);
-        for start in memchr::memchr_iter(b' ', bytes) {
-            let letters = bytes[start + 1..].iter().take_while(|byte| byte.is_ascii_alphabetic());
-            let end = start + 1 + letters.count();
-            // White space splits otherwise at the end of a text than before a word.
-            let stands_apart = !text[..start].ends_with(char::is_whitespace);
-            // An accent or a contraction would continue the word.
-            let is_whole = bytes.get(end).is_none_or(|next| next.is_ascii() && *next != b'\'');
-            if stands_apart && is_whole && self.words.contains(&bytes[start..end]) {
-                tokens += self.encode(&text[counted..start]) + 1;
-                counted = end;
-            }
+    pub(super) fn cl100k() -> Vocabulary {
+        Vocabulary::new(CL100K_RULES, &tiktoken_rs::cl100k_base().expect("its tables are built in"))
+    }
+
+    fn new(rules: &str, encoder: &CoreBPE) -> Vocabulary {
+        // A gap separates the ranks of ordinary tokens from those of special ones.
+        let ranks = (0..).map_while(|rank| Some((encoder.decode_bytes(&[rank]).ok()?, rank)));
+        let words = Regex::new_many(&[rules, r"\s+"]).expect("the rules are valid");
+        Vocabulary { words, ranks: ranks.collect() }
+    }
+
+    pub(super) fn count(&self, mut text: &str) -> usize {
+        let mut tokens = 0;
+        while let Some(end) = plain_word_end(text.as_bytes()).or_else(|| self.word_end(text)) {
+            let word = &text.as_bytes()[..end];
+            tokens += if self.ranks.contains_key(word) {
+                1
+            } else {
+                tiktoken_rs::byte_pair_split(word, &self.ranks).len()
+            };
+            text = &text[end..];
         }
-        tokens + self.encode(&text[counted..])
+        tokens
     }
 
-    fn encode(&self, text: &str) -> usize {
-        // Every byte is a token.
-        if text.len() <= 1 { text.len() } else { self.encoder.count_ordinary(text) }
+    /// `None` only for an empty text: some rule takes every character.
+    fn word_end(&self, text: &str) -> Option<usize> {
+        let found = self.words.search_half(&Input::new(text).anchored(Anchored::Yes))?;
+        let end = found.offset();
+        if found.pattern().as_usize() == 0 || end == text.len() {
+            return Some(end);
+        }
+        // The last of several blanks belongs to the next word.
+        Some(text.floor_char_boundary(end - 1).max(text.ceil_char_boundary(1)))
     }
+}
+
+/// Most words of prose are a space and lower-case letters, and need no automaton.
+fn plain_word_end(text: &[u8]) -> Option<usize> {
+    let letters = text.strip_prefix(b" ")?.iter().position(|byte| !byte.is_ascii_lowercase())?;
+    (0 < letters && matches!(text[letters + 1], b' ' | b',' | b'.' | b'\n')).then_some(letters + 1)
 }
