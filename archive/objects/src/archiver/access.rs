@@ -51,6 +51,13 @@ impl Access {
         *self = Access::default();
     }
 
+    /// The archive has stored a probe. That says nothing about a write that still waits.
+    pub(crate) fn on_probe_stored(&mut self) {
+        if !self.waiting_since.contains_key(&ArchiveOperation::Write) {
+            self.on_stored();
+        }
+    }
+
     fn time_in_doubt(&self, now: Duration) -> Duration {
         self.in_doubt_since().map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }

@@ -10,6 +10,9 @@ use crate::objects::Objects;
 use crate::packed::PackedLayout;
 use crate::store::{Browse, Store};
 
+/// A probe takes several packets, so that it fails on a path that drops large ones.
+const PROBE_BYTES: usize = 16 * 1024;
+
 /// The store of a node.
 #[expect(async_fn_in_trait, reason = "a future stays on the thread that created it")]
 pub trait Backend: Store + Browse {
@@ -57,7 +60,8 @@ impl<B: Bucket> Backend for Objects<B> {
 
     async fn probe_write(&self, prober: u64) -> ArchiveResult<()> {
         let key = keys::probe(prober);
-        self.bucket().put(&key, Bytes::from_static(b"{}"), &Only::Always).await?;
+        let body = Bytes::from(format!("{:PROBE_BYTES$}", "{}"));
+        self.bucket().put(&key, body, &Only::Always).await?;
         // If the object remains, the node's next probe overwrites it.
         let _ = self.bucket().delete(&key).await;
         Ok(())

@@ -277,9 +277,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
     ) -> ArchiveResult<T> {
         self.board.access().on_start(operation, self.clock.now());
-        let result = self.retry(operation, &work).await;
-        self.board.access().on_end(operation);
-        result
+        let _running = RunningOperation { board: &self.board, operation };
+        self.retry(operation, &work).await
     }
 
     async fn retry<T>(
@@ -329,5 +328,17 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 
     fn cache(&self, incarnation: &NumberedLife) -> MutexGuard<'_, ReadCache> {
         self.caches[self.threads.of_session(incarnation.session())].lock()
+    }
+}
+
+/// Ends an operation even if its future is dropped. No probe would end that wait.
+struct RunningOperation<'a> {
+    board: &'a StatusBoard,
+    operation: ArchiveOperation,
+}
+
+impl Drop for RunningOperation<'_> {
+    fn drop(&mut self) {
+        self.board.access().on_end(self.operation);
     }
 }

@@ -65,6 +65,8 @@ fn a_hanging_write_counts_until_another_one_is_stored() {
 
     access.on_start(ArchiveOperation::Write, Duration::ZERO);
     assert!(access.is_failing(ARCHIVE_FAILING_AFTER));
+    access.on_probe_stored();
+    assert!(access.is_failing(ARCHIVE_FAILING_AFTER), "a probe does not excuse it");
     access.on_failure(ArchiveOperation::Write, ARCHIVE_FAILING_AFTER);
     access.on_end(ArchiveOperation::Write);
     assert!(access.is_failing(ARCHIVE_FAILING_AFTER), "its timeout does not restart the clock");

@@ -26,7 +26,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             match Box::pin(self.store.probe_write(prober)).await {
                 // A store that throttles the probe's object has accepted this node's credentials.
                 Ok(()) | Err(ArchiveError::Throttled(_)) => {
-                    self.board.access().on_stored();
+                    self.board.access().on_probe_stored();
                     // The error of a session's write stays until that write succeeds.
                     if std::mem::take(&mut has_failed) {
                         self.board.works(ArchiveOperation::Write, self.clock.now());
