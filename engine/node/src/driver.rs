@@ -6,17 +6,18 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::{Duration, Instant, SystemTime};
 
-use model::config::SESSION_STORE_MAX_SIZE;
 use model::ids::{self, Micros, Now, ShardId};
 use model::limits::QUEUE_SLOTS_KEPT;
 use runtime::fatal::ending;
 use runtime::{reactor, rt};
-use shard::effect::{Clients, DamagedBlock, Effect, FileName, FromShard, Input, perform};
+use shard::Condition;
+use shard::effect::{Clients, Effect, FromShard, Input, perform};
 use shard::shard::Shard;
 
 use crate::inbox::Inbox;
 use crate::routing::hub::Hub;
 use crate::routing::peers::PeerQueues;
+use crate::status::condition_log::{ConditionLog, log_move};
 use crate::status::meters::{Levels, ShardMeters};
 use crate::status::node_status::ShardStatus;
 use crate::status::session_refusals::SessionRefusals;
@@ -30,9 +31,6 @@ const SHOW: Duration = Duration::from_millis(500);
 /// The same before the shard is ready and when it is to stop, since callers then wait for the
 /// result.
 const SHOW_WATCHED: Duration = Duration::from_millis(25);
-/// How long a disk must have free space before that is logged, since new writes may soon fill it
-/// again.
-const SPACE_STAYS: Duration = Duration::from_secs(5);
 /// If at most this many tasks are runnable, they run before a log write begins.
 const FEW_TASKS: usize = 3;
 /// How long an idle log waits while the core reads further requests: about one quick sync.
@@ -87,8 +85,7 @@ impl Driver {
         let mut effects = Vec::new();
         let mut shown: Option<(Instant, bool)> = None;
         let mut drain_until: Option<Instant> = None;
-        let mut warned = Warned::default();
-        let mut refusals = SessionRefusals::default();
+        let mut reported = Reported::default();
         loop {
             self.gather(&mut inputs).await;
             if ending() {
@@ -106,12 +103,11 @@ impl Driver {
             };
             if shown.is_none_or(is_due) {
                 shown = Some((at, is_ready));
-                self.show(&meters, &mut refusals);
+                self.show(&meters, &mut reported);
                 self.tell_free_space(at);
                 if let Some(number) = self.stopper.status().verification() {
                     self.shard.step(Input::Verify(number), self.clock.now(at));
                 }
-                self.warn(at, &refusals, &mut warned);
             }
             if self.stopper.listeners_closed() {
                 self.inbox.finish();
@@ -121,7 +117,7 @@ impl Driver {
                 }
             }
         }
-        self.show(&meters, &mut refusals);
+        self.show(&meters, &mut reported);
         self.hub.summaries.publish(self.id, None);
         // The inbox is closed first: other nodes continue to send, and the log would never become
         // idle.
@@ -208,45 +204,49 @@ impl Driver {
         self.disk.begin(is_idle && !self.shard.has_urgent_work());
     }
 
-    fn show(&self, meters: &ShardMeters, refusals: &mut SessionRefusals) {
+    /// Updates the log, the metrics and the node's status.
+    fn show(&mut self, meters: &ShardMeters, reported: &mut Reported) {
+        let (at, facts, gauges) = (Instant::now(), self.shard.facts(), self.shard.gauges());
+        let bytes = self.shard.is_crowded().then_some(gauges.session_bytes);
+        reported.refusals.update(facts.session_backpressure, bytes, at);
+        let mut conditions = self.shard.conditions(self.clock.now(at));
+        if reported.refusals.are_current() && !conditions.contains(&Condition::SessionsFull) {
+            conditions.push(Condition::SessionsFull);
+        }
+
+        let status = self.stopper.status();
+        for change in reported.conditions.update(&conditions, at) {
+            change.log(self.id, self.disk.dir(), status);
+        }
+        for moved in self.shard.take_leadership_moves() {
+            log_move(moved, self.id, status);
+        }
+        if std::mem::replace(&mut reported.learner_waits, facts.learner_waits) < facts.learner_waits
+        {
+            tracing::warn!(shard = self.id.0, "throttling appends so that a replica can catch up");
+        }
+
         let levels = Levels {
-            shard: self.shard.gauges(),
+            shard: gauges,
+            conditions,
             requests: self.inbox.outstanding(),
             request_bytes: self.inbox.outstanding_bytes(),
         };
-        let facts = self.shard.facts();
-        let bytes = self.shard.is_crowded().then_some(levels.shard.session_bytes);
-        refusals.update(facts.session_backpressure, bytes, Instant::now());
         meters.count(&facts);
         meters.show(&levels);
-        let status = self.stopper.status();
         status.report(
             self.id,
             ShardStatus {
-                gauges: levels.shard,
-                is_full: self.shard.is_full(),
+                gauges,
+                conditions: levels.conditions,
                 deletions_by_group: self.shard.deletions_by_group(),
                 failing: self.shard.failing(),
                 unreachable_group: self.shard.unreachable_group(),
                 lost_groups: self.shard.lost_groups(),
-                broken_links: self.shard.broken_links(),
-                sickness: self.shard.sickness(),
-                avoided_nodes: self.shard.avoided_nodes(),
-                restarting_nodes: self.shard.restarting_nodes(),
-                clock_error_seconds: self.shard.clock_error_seconds(),
-                differing_clocks: self.shard.differing_clocks(self.clock.now(Instant::now())),
                 groups: self.shard.leaders().collect(),
-                erasure_obstacle: self.shard.erasure_obstacle(),
-                overdue_erasure: self.shard.overdue_erasure(),
-                snapshot_failure: self.shard.snapshot_failure(),
-                damaged_table: self.shard.damaged_table(),
-                unhealable_group: self.shard.unhealable_group(),
-                damaged_chunk: self.damaged_chunk(),
-                unrepaired_session: self.shard.unrepaired_session().cloned(),
                 is_damaged: self.shard.is_damaged(),
                 verified: self.shard.verified(),
                 chunk_bytes: self.shard.chunk_bytes(),
-                refuses_sessions: refusals.are_current(),
             },
         );
         // Only the first shard gets the pulses of all other shards.
@@ -256,110 +256,11 @@ impl Driver {
         }
     }
 
-    fn damaged_chunk(&self) -> Option<String> {
-        let file = FileName::Chunk(self.shard.damaged_chunk()?);
-        Some(self.disk.path_of(file).display().to_string())
-    }
-
     /// All shards may rewrite chunks at the same time, so each may count on its share only.
     fn tell_free_space(&mut self, at: Instant) {
         let free = self.disk.free_bytes();
         if let Some(share) = free.map(|free| free / u64::from(self.hub.placement.shards())) {
             self.shard.step(Input::FreeSpace(share), self.clock.now(at));
-        }
-    }
-
-    /// Logs what an operator should know at once.
-    fn warn(&self, at: Instant, refusals: &SessionRefusals, warned: &mut Warned) {
-        let shard = self.id.0;
-        if self.shard.no_space() {
-            if warned.no_space.replace(at).is_none() {
-                tracing::warn!(shard, "no room on the disk: appends may be refused");
-            }
-        } else if warned.no_space.is_some_and(|last| last + SPACE_STAYS <= at) {
-            warned.no_space = None;
-            tracing::info!(shard, "room on the disk again");
-        }
-        let log_read_fails = self.shard.log_read_fails();
-        if std::mem::replace(&mut warned.log_read_fails, log_read_fails) != log_read_fails {
-            if log_read_fails {
-                tracing::error!(
-                    shard,
-                    "a part of the log cannot be read again; trying once more every half second"
-                );
-            } else {
-                tracing::info!(shard, "the log can be read again");
-            }
-        }
-        if let Some(block) = self.shard.damaged_block()
-            && warned.damaged.as_ref() != Some(block)
-        {
-            warned.damaged = Some(block.clone());
-            tracing::error!(
-                file = %self.disk.path_of(block.file).display(),
-                offset = block.offset,
-                session = block.session.as_str(),
-                cause = block.cause,
-                "a block of events is damaged"
-            );
-        }
-        if let Some(damage) = self.shard.damaged_table()
-            && warned.damaged_table.replace(damage) != Some(damage)
-        {
-            tracing::error!(
-                file = %self.disk.path_of(damage.file).display(),
-                offset = damage.offset,
-                "a page of a table is damaged: check the disk; a single node may need a backup"
-            );
-        }
-        if let Some(chunk) = self.shard.last_damaged_chunk()
-            && warned.damaged_chunk.replace(chunk) != Some(chunk)
-        {
-            tracing::error!(
-                file = %self.disk.path_of(FileName::Chunk(chunk)).display(),
-                "a chunk's header, directory or trailer is damaged: check the disk"
-            );
-        }
-        let is_full = self.shard.sessions_exceed_budget() || refusals.are_current();
-        if std::mem::replace(&mut warned.session_store_is_full, is_full) != is_full {
-            if is_full {
-                tracing::warn!(
-                    shard,
-                    "sessions hold all the memory that {} allows: new ones are refused",
-                    SESSION_STORE_MAX_SIZE.name
-                );
-            } else {
-                tracing::info!(shard, "new sessions are no longer refused");
-            }
-        }
-        let is_slow = self.shard.is_slow();
-        if std::mem::replace(&mut warned.is_slow, is_slow) != is_slow {
-            if is_slow {
-                tracing::warn!(shard, "shard is short of CPU: handing leadership to other nodes");
-            } else {
-                tracing::info!(shard, "shard has enough CPU again");
-            }
-        }
-        let sickness = self.shard.sickness();
-        if std::mem::replace(&mut warned.is_sick, sickness.is_some()) != sickness.is_some() {
-            match sickness {
-                Some(sickness) => tracing::warn!(shard, "node {sickness}: giving up leaderships"),
-                None => tracing::info!(shard, "node is fit to lead again"),
-            }
-        }
-        let error = self.shard.clock_error_seconds().filter(|_| self.id == ShardId(0));
-        if std::mem::replace(&mut warned.is_clock_wrong, error.is_some()) != error.is_some() {
-            match error {
-                Some(seconds) => tracing::error!(
-                    seconds,
-                    "the clock differs from those of most nodes: giving up leaderships"
-                ),
-                None => tracing::info!("the clock no longer differs from those of most nodes"),
-            }
-        }
-        let waits = self.shard.facts().learner_waits;
-        if std::mem::replace(&mut warned.learner_waits, waits) < waits {
-            tracing::warn!(shard, "throttling appends so that a replica can catch up");
         }
     }
 
@@ -398,21 +299,11 @@ async fn bring_credit(inbox: Rc<Inbox>) {
     }
 }
 
-/// The warnings that are active, so that each is logged once.
+/// What the driver remembers between two reports, so that it logs each change once.
 #[derive(Debug, Default)]
-struct Warned {
-    /// When the disk was last seen full; cleared once its recovery is logged.
-    no_space: Option<Instant>,
-    /// Whether a part of the log cannot be read back.
-    log_read_fails: bool,
-    damaged: Option<DamagedBlock>,
-    damaged_table: Option<shard::TableDamage>,
-    damaged_chunk: Option<u64>,
-    session_store_is_full: bool,
-    /// Whether the shard is short of CPU.
-    is_slow: bool,
-    is_sick: bool,
-    is_clock_wrong: bool,
+struct Reported {
+    conditions: ConditionLog,
+    refusals: SessionRefusals,
     /// How often groups have begun to throttle appends for a learner.
     learner_waits: u64,
 }

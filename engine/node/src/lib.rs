@@ -29,7 +29,7 @@ pub use routing::peers::{PeerLane, PeerQueue, PeerQueues};
 pub use routing::queue::{Message, Receiver};
 pub use settings::{ListenerTask, Settings};
 pub use status::majority::Affiliation;
-pub use status::node_status::{NodeLiveness, NodeStatus, Readiness, ShardStatus};
+pub use status::node_status::{NodeLiveness, NodeStatus, Readiness, Reporter, ShardStatus};
 pub use status::process::update_process_metrics;
 pub use status::resources::Resources;
 pub use status::start_progress::{StartProgress, StartStep};

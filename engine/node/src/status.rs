@@ -1,6 +1,7 @@
 //! The state of a node as it sees itself and others: readiness, progress of the start, and whether
 //! it is stopping.
 
+pub(crate) mod condition_log;
 pub(crate) mod majority;
 pub(crate) mod meters;
 pub(crate) mod node_status;

@@ -7,7 +7,7 @@
 //! start, [`offline`] reads one without a server, a [`dry_run`] finds out whether a start would
 //! succeed, and [`backup`] copies the directory of a running server. A `settings_file` keeps the
 //! settings that operators have changed, and [`log_end`] how far each log reaches.
-//! [`archive_memory`] keeps what the node knows of its archive.
+//! [`archive_memory`] keeps what the node knows of its archive, and [`starts`] counts its crashes.
 
 pub mod archive;
 pub mod archive_memory;
@@ -26,3 +26,4 @@ pub mod offline;
 pub mod open;
 mod reserve;
 pub(crate) mod settings_file;
+pub mod starts;

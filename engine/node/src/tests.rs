@@ -2,6 +2,7 @@
 
 use services::TempDir;
 
+mod condition_log;
 mod data_dir;
 mod files;
 mod forward;
@@ -16,5 +17,6 @@ mod peers;
 mod pieces;
 mod reply_quota;
 mod start_progress;
+mod starts;
 mod tick_clock;
 mod watchdog;

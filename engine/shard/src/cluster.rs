@@ -4,6 +4,7 @@
 pub(crate) mod admission;
 pub mod clocks;
 pub(crate) mod connectivity;
+pub mod crashes;
 pub mod lost_groups;
 pub mod membership;
 pub(crate) mod node_health;
@@ -12,7 +13,6 @@ pub mod peer;
 pub(crate) mod pulse_pace;
 pub(crate) mod quarantine;
 pub mod replacement;
-pub(crate) mod restarts;
 pub mod route;
 pub mod sickness;
 pub(crate) mod stall_detector;

@@ -585,8 +585,6 @@ pub struct Gauges {
     pub start_entries_left: u64,
     /// Whether appends are refused for lack of disk space.
     pub no_space: bool,
-    /// Whether the shard gets too little CPU to lead groups that other nodes can lead.
-    pub slow: bool,
 }
 
 /// Why a file may still hold what was to be erased.

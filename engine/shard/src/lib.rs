@@ -44,10 +44,13 @@ pub mod wal;
 pub use base::codec::Take;
 #[cfg(feature = "sabotage")]
 pub use base::sabotage::Sabotage;
+pub use cluster::admission::DeclineReason;
 pub use cluster::{membership, operator_targets, peer, route, timing};
 pub use files::{checkpoint, chunk};
 pub use raft::NodeId;
 pub use readers::lists::summary::{ListProbe, ListSummary};
+pub use shard::conditions::Condition;
+pub use shard::groups::moves::{LeadershipMove, MoveReason};
 pub use shard::peers::neighbours;
 pub use start::{offline, opening, recovery};
 pub use state::context::ContextReplay;

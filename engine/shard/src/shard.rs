@@ -5,6 +5,7 @@
 //! its fields. The background work is in `jobs`, and `scheduler` runs it.
 
 mod clients;
+pub(crate) mod conditions;
 mod digest;
 mod disk;
 pub(crate) mod groups;
@@ -26,6 +27,7 @@ use raft::{NodeId, Role};
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
 pub(crate) use crate::base::slot_set::GroupSlot;
+use crate::cluster::crashes::Crashes;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::stall_detector::StallDetector;
 use crate::cluster::{Cluster, tag};
@@ -79,6 +81,8 @@ pub struct Options {
     /// Random number of this run of the node. Messages to an earlier run may still be in flight;
     /// this tells them apart.
     pub life: u64,
+    /// The crashes that precede this run.
+    pub crashes: Crashes,
     /// Bytes of events the shard may hold in memory before it refuses appends.
     pub hot_bytes_max: u64,
     /// Bytes that sessions may hold beside their events before it refuses new ones.
@@ -129,6 +133,7 @@ impl Options {
             shard,
             log_id,
             life,
+            crashes: Crashes::default(),
             hot_bytes_max,
             session_bytes_max: u64::MAX,
             session_cache_bytes: None,
@@ -292,7 +297,7 @@ impl Shard {
             Input::Disk(completion) => self.completed(completion, now),
             Input::Peer { from, message } => self.peer(from, message, now),
             Input::Link { node, is_connected } => self.link(node, is_connected, now),
-            Input::Targets(targets) => self.intent(targets, now),
+            Input::Targets(targets) => self.intent(targets),
             Input::Evict(order) => {
                 self.files.space.note_above_bound(now);
                 self.turn.notices.push_back(Notice::Evict(order));
@@ -444,7 +449,6 @@ impl Shard {
             start_entries: self.log_reads.entries,
             start_entries_left: self.log_reads.unapplied,
             no_space: self.files.space.no_space(),
-            slow: self.is_slow(),
         }
     }
 

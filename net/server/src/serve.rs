@@ -19,6 +19,7 @@ use net::{
     StartupListener, Webhooks,
 };
 use node::storage::data_dir::provenance::Provenance;
+use node::storage::starts::StartMark;
 use node::{Archive, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted, kept_intent};
 
 use crate::archiving::access::ArchiveAccess;
@@ -144,8 +145,16 @@ fn serve(
     }
     let core_count = Some(usize::try_from(cores).expect("a number of 32 bits"));
     let threads = Cores::threads(core_count)?;
-    let opener =
-        Opener { threads: &threads, config: &config, intent: &intent, progress: &progress };
+    let mark = ClearedOnDrop(StartMark::set(data_dir.path()));
+    guard.clear_at_signal(mark.0.clone());
+    let crashes = mark.0.crashes();
+    let opener = Opener {
+        threads: &threads,
+        config: &config,
+        intent: &intent,
+        progress: &progress,
+        crashes,
+    };
     let mut shards = opener.open_or_replace(&mut data_dir, &mut membership)?;
     let cluster = membership.for_shards(&config, &intent);
     let place = (membership.cluster(), cluster.is_alone());
@@ -213,6 +222,7 @@ fn serve(
     guard.watch(node.stopper());
     notifier.watch(node.stopper());
     progress.follow(node.stopper());
+    mark.0.forget_crashes_later();
     if (0..cores).all(|_| opened.recv() == Ok(true)) {
         startup_listener.close();
         serving.store(true, Ordering::Release);
@@ -229,8 +239,20 @@ fn serve(
         tracing::warn!("{error}; the status keeps its warning about replaced data");
     }
     tracing::info!("stopped");
+    drop(mark);
     drop(data_dir);
     Ok(())
+}
+
+/// A start that is refused with its cause is no crash, and neither is a stop.
+struct ClearedOnDrop(StartMark);
+
+impl Drop for ClearedOnDrop {
+    fn drop(&mut self) {
+        if !thread::panicking() {
+            self.0.clear();
+        }
+    }
 }
 
 /// The number of groups, as far as the directory knows.

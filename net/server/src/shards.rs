@@ -14,6 +14,7 @@ use node::storage::data_dir::provenance::Provenance;
 use node::storage::open::{self, OpenError};
 use node::{CoreThreads, DataDir, StartProgress};
 use shard::cluster::Cluster;
+use shard::cluster::crashes::Crashes;
 use shard::cluster::replacement::{self, Decision, Rounds};
 use shard::shard::{Options, Shard};
 
@@ -31,6 +32,7 @@ pub(crate) struct Opener<'a> {
     pub(crate) config: &'a ServeConfig,
     pub(crate) intent: &'a Intent,
     pub(crate) progress: &'a StartProgress,
+    pub(crate) crashes: Crashes,
 }
 
 impl Opener<'_> {
@@ -117,7 +119,7 @@ impl Opener<'_> {
 
     /// Opens each shard on the thread of its core.
     fn open(self, data_dir: &DataDir, cluster: &Cluster) -> Result<Shards, OpenError> {
-        let Opener { threads, config, progress, .. } = self;
+        let Opener { threads, config, progress, crashes, .. } = self;
         let manifest = data_dir.manifest();
         let shards = manifest.placement.shards();
         let life = node::random_id().map_err(|error| {
@@ -127,6 +129,7 @@ impl Opener<'_> {
         let options = |shard: ShardId| {
             let log_id = manifest.identity(shard).log_id;
             Options {
+                crashes,
                 session_bytes_max: config.session_store_bytes / u64::from(shards),
                 kept_events: config.archive.kept_events,
                 erase_pause: shard_duration(config.erase_within) / ERASE_PASSES,

@@ -3,12 +3,13 @@
 //! either way, because events are durable before they are acknowledged. Terminals and supervisors
 //! often send one signal twice, so the same signal within a second is ignored.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use model::error::Fatal;
 use node::Stopper;
+use node::storage::starts::StartMark;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
@@ -24,10 +25,14 @@ const GRACE: Duration = node::DRAIN.saturating_add(Duration::from_secs(5));
 /// How often the remaining leaderships are checked.
 const TRANSFER_POLL: Duration = Duration::from_millis(10);
 
+/// How long an exit waits for a disk that may hang.
+const MARK_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Handles signals.
 #[derive(Debug, Clone)]
 pub(crate) struct Guard {
     node: Arc<OnceLock<Stopper>>,
+    mark: Arc<OnceLock<StartMark>>,
     notifier: Notifier,
 }
 
@@ -39,7 +44,7 @@ impl Guard {
     /// If the operating system refuses.
     pub(crate) fn start(timeout: Duration, notifier: Notifier) -> Result<Guard, Failure> {
         let refused = |error| Failure::failed(format!("cannot listen for signals: {error}"));
-        let guard = Guard { node: Arc::default(), notifier };
+        let guard = Guard { node: Arc::default(), mark: Arc::default(), notifier };
         let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(refused)?;
         let listener = guard.clone();
         let listen = move || listener.listen(&mut signals, timeout);
@@ -52,13 +57,33 @@ impl Guard {
         self.node.set(stopper).expect("a process has one server");
     }
 
+    /// From now on a signal clears this mark: an exit that an operator has requested is no crash.
+    pub(crate) fn clear_at_signal(&self, mark: StartMark) {
+        self.mark.set(mark).expect("a process starts once");
+    }
+
+    /// Returns a receiver that disconnects once the mark is cleared.
+    fn clear_mark(&self) -> mpsc::Receiver<()> {
+        let (mark, (clearing, cleared)) = (self.mark.get().cloned(), mpsc::sync_channel(0));
+        // Without a thread, the next start at worst counts one crash too many.
+        let _ = thread::Builder::new().name("start-mark".to_owned()).spawn(move || {
+            if let Some(mark) = mark {
+                mark.clear();
+            }
+            drop(clearing);
+        });
+        cleared
+    }
+
     fn listen(&self, signals: &mut Signals, timeout: Duration) {
         let mut signals = signals.forever();
         let Some(first) = signals.next() else { return };
         let received = Instant::now();
         self.notifier.stopping();
+        let cleared = self.clear_mark();
         let Some(stopper) = self.node.get() else {
             tracing::info!("shutdown requested during startup");
+            let _ = cleared.recv_timeout(MARK_TIMEOUT);
             end(None);
         };
         let stopper = stopper.clone();

@@ -75,7 +75,8 @@ pub(crate) fn measure(operator: &Operator, gateway: &Gateway) {
     let defers = own.no_space && write.iter().any(is_ready);
     let leaderless = if defers { 0 } else { leaderless.count() };
 
-    let problems = find(&nodes, GroupCounts { all: groups.len(), leaderless, full: 0 });
+    let counts = GroupCounts { all: groups.len(), leaderless, ..GroupCounts::default() };
+    let problems = find(&nodes, counts);
     for cause in Cause::ALL {
         let is_there = problems.iter().any(|problem| problem.cause == *cause);
         gauge!(Metric::Problem.name(), "cause" => cause.name()).set(u8::from(is_there));

@@ -1,12 +1,13 @@
 //! The overview of the cluster: each node with its state and problems, and a summary for operators.
 
+mod conditions;
 pub(super) mod cores;
 pub(crate) mod groups;
 pub(super) mod node_report;
 mod overdue_erasure;
 pub(super) mod response;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -17,7 +18,9 @@ use model::cluster::{DataNode, MemberId, NameTag, NodeName};
 use model::health::Cause;
 use model::json::JsonBuf;
 use node::storage::data_dir::provenance::Provenance;
-use node::{Gateway, NodeLiveness, NodeStatus, Readiness, Resources, ShardStatus, StartStep};
+use node::{
+    Gateway, NodeLiveness, NodeStatus, Readiness, Reporter, Resources, ShardStatus, StartStep,
+};
 
 use super::archive::archives;
 use super::members::{Share, address, shares};
@@ -61,16 +64,32 @@ pub(crate) fn report(gateway: &Gateway, operator: Operator, history: History) {
     // A doubling keeps both halves of a group on its shard, so it cannot employ further cores.
     let placement = gateway.placement();
     let cores_for_groups = cores.min(placement.shards().min(placement.groups()) as usize);
-    stopper.status().set_reporter(move |status, readiness| {
+    stopper.status().set_reporter(OwnReporter { operator, history, cores, cores_for_groups });
+}
+
+#[derive(Debug)]
+struct OwnReporter {
+    operator: Operator,
+    history: History,
+    cores: usize,
+    cores_for_groups: usize,
+}
+
+impl Reporter for OwnReporter {
+    fn report(&self, status: &NodeStatus, readiness: Readiness) -> Bytes {
         let report = NodeReport {
-            minutes: Some(JsonBuf::of(&history.minutes())),
-            ten_seconds: Some(JsonBuf::of(&history.steps())),
-            core_loads: operator.core_threads.loads(status, cores),
-            cores_for_groups: Some(cores_for_groups),
-            ..own_report(&operator, status, readiness)
+            minutes: Some(JsonBuf::of(&self.history.minutes())),
+            ten_seconds: Some(JsonBuf::of(&self.history.steps())),
+            core_loads: self.operator.core_threads.loads(status, self.cores),
+            cores_for_groups: Some(self.cores_for_groups),
+            ..own_report(&self.operator, status, readiness)
         };
         Bytes::from(serde_json::to_vec(&report).expect("a report has only text as keys"))
-    });
+    }
+
+    fn name_of(&self, status: &NodeStatus, node: NameTag) -> String {
+        name_of(&self.operator.known(status), node)
+    }
 }
 
 /// A node's report, without its history and the loads of its cores.
@@ -78,17 +97,11 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readines
     let resources = Resources::look(&operator.config.data_dir);
     let shards: Vec<_> = status.shards().flatten().collect();
     let sum = |gauge: fn(&ShardStatus) -> u64| shards.iter().map(gauge).sum::<u64>();
-    let first = |text: fn(&ShardStatus) -> Option<String>| shards.iter().find_map(text);
     let session_store = SessionStore::of(status, operator.bounds.session_store_bytes);
     let mut notices: Vec<(Cause, String)> = session_store.notice().into_iter().collect();
     for (cause, texts) in &operator.notices {
         notices.extend(texts.get().into_iter().map(|text| (*cause, text)));
     }
-    let known = operator.known(status);
-    let broken_links = shards.first().into_iter().flat_map(|shard| &shard.broken_links);
-    let avoided: BTreeSet<_> = shards.iter().flat_map(|shard| &shard.avoided_nodes).collect();
-    let restarting: BTreeSet<_> = shards.iter().flat_map(|shard| &shard.restarting_nodes).collect();
-    let clocks = shards.first().into_iter().flat_map(|shard| &shard.differing_clocks);
     let deletions = shards.iter().flat_map(|shard| &shard.deletions_by_group);
 
     NodeReport {
@@ -102,24 +115,9 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readines
         started_on: started_on(status.provenance()).map(str::to_owned),
         groups_hosted: sum(|shard| shard.gauges.groups_hosted).try_into().unwrap_or(u32::MAX),
         groups_not_ready: sum(|shard| shard.gauges.groups_not_ready),
-        broken_links: broken_links.map(|node| name_of(&known, *node)).collect(),
-        no_space: shards.iter().any(|shard| shard.gauges.no_space),
-        slow: shards.iter().any(|shard| shard.gauges.slow),
-        sickness: first(|shard| Some(shard.sickness?.to_string())),
-        avoided_nodes: avoided.into_iter().map(|node| name_of(&known, *node)).collect(),
-        restarting_nodes: restarting.into_iter().map(|node| name_of(&known, *node)).collect(),
-        clock_error_seconds: status.clock_error_seconds(),
-        differing_clocks: clocks.map(|node| name_of(&known, *node)).collect(),
         deletions_pending: sum(|shard| shard.gauges.deletions_pending),
         deletions_by_group: deletions.map(|(group, count)| (group.0, *count)).collect(),
-        erasure_obstacle: first(|shard| shard.erasure_obstacle.clone())
-            .or_else(|| overdue_erasure::describe(operator, &shards, &known)),
         stalled_changes: operator.stalled_changes.lock().clone(),
-        snapshot_failure: first(|shard| shard.snapshot_failure.clone()),
-        damaged_table: first(|shard| Some(shard.damaged_table?.to_string())),
-        unhealable_group: shards.iter().find_map(|shard| Some(shard.unhealable_group?.0)),
-        damaged_chunk: first(|shard| shard.damaged_chunk.clone()),
-        unrepaired_session: first(|shard| Some(shard.unrepaired_session.as_ref()?.as_str().into())),
         chunks_to_repack: sum(|shard| shard.gauges.chunks_to_repack),
         chunks_repacked: sum(|shard| shard.gauges.chunks_repacked),
         sessions: sum(|shard| shard.gauges.sessions),
@@ -130,7 +128,6 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readines
         session_store_percent: session_store.percent,
         disk_bytes: resources.disk_bytes,
         disk_free_inodes: resources.disk_free_inodes,
-        disk_is_full: shards.iter().any(|shard| shard.is_full),
         backup_shared_bytes: operator.backup_bytes.shared.load(Ordering::Relaxed),
         backup_exclusive_bytes: operator.backup_bytes.exclusive.load(Ordering::Relaxed),
         memory_bytes: resources.memory_bytes,
@@ -140,11 +137,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readines
         cores: Some(runtime::pinning::current().to_string()),
         notice_causes: notices.iter().map(|(cause, _)| cause.name().to_owned()).collect(),
         notices: notices.into_iter().map(|(_, text)| text).collect(),
-        advice: Vec::new(),
-        minutes: None,
-        ten_seconds: None,
-        core_loads: Vec::new(),
-        cores_for_groups: None,
+        ..conditions::report(operator, status)
     }
 }
 
@@ -181,7 +174,10 @@ pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Bytes {
         let report = reports.get(&tag).map(|json| ReceivedReport::parse(json));
         // Pulses are small, so they pass a link that drops the packets of a report.
         let says_unready = matches!(status.liveness(tag), NodeLiveness::Alive { ready: false, .. });
+        let is_cut_off = !gateway.is_connected(tag) && !other_modes.contains(name);
         let state = match state(status, &elsewhere, tag, report.as_ref()) {
+            // The shards report a lost connection up to half a second later.
+            "ready" if report.is_none() && is_cut_off => "suspect",
             "ready" if report.is_none() && says_unready => "starting",
             state => state,
         };

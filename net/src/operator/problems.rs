@@ -35,6 +35,7 @@ pub(crate) fn judge(nodes: &[NodeRow], groups: GroupCounts) -> (Verdict, Vec<Str
         problems.extend(of_other_version(node).map(named));
     }
     problems.extend(advice(nodes).map(|text| (Verdict::Healthy, text)));
+    problems.extend(crashing_alone(nodes).map(|text| (Verdict::Healthy, text)));
     problems.extend(differing_clocks(nodes).map(|text| (Verdict::Healthy, text)));
     problems.sort_by_key(|(verdict, _)| std::cmp::Reverse(*verdict));
     let verdict = problems.first().map_or(Verdict::Healthy, |(verdict, _)| *verdict);
@@ -43,7 +44,7 @@ pub(crate) fn judge(nodes: &[NodeRow], groups: GroupCounts) -> (Verdict, Vec<Str
 
 /// The problems with their causes.
 pub(super) fn find(nodes: &[NodeRow], groups: GroupCounts) -> Vec<Problem> {
-    let GroupCounts { all, leaderless, full } = groups;
+    let GroupCounts { all, leaderless, full, undated } = groups;
     let mut problems = Vec::new();
     if leaderless > 0 {
         let text =
@@ -52,7 +53,11 @@ pub(super) fn find(nodes: &[NodeRow], groups: GroupCounts) -> Vec<Problem> {
     }
     problems.extend(broken_links(nodes).map(|text| (Cause::NodeDown, text)));
     problems.extend(avoided_nodes(nodes).map(|text| (Cause::NodeSlow, text)));
-    problems.extend(restarting_nodes(nodes).map(|text| (Cause::NodeSlow, text)));
+    if nodes.len() > 1 {
+        let named = |node: &NodeRow| Some(format!("{} {}", node.node, crashes(node.report())?));
+        problems.extend(nodes.iter().filter_map(named).map(|text| (Cause::NodeSlow, text)));
+    }
+    problems.extend(no_ready_node(nodes).map(|text| (Cause::NotReady, text)));
     for node in nodes {
         let named = |(cause, text): (Cause, String)| match cause.verdict() {
             Verdict::Healthy => (cause, format!("warning on {}: it {text}", node.node)),
@@ -63,16 +68,18 @@ pub(super) fn find(nodes: &[NodeRow], groups: GroupCounts) -> Vec<Problem> {
     problems.extend(disagreement(nodes).map(|text| (Cause::ArchivesDiffer, text)));
     problems.extend(different_keys(nodes).map(|text| (Cause::SigningKeysDiffer, text)));
 
-    let full_groups = (full > 0).then(|| Problem {
-        cause: Cause::DiskFull,
+    let unwritable = [
+        (full, Cause::DiskFull, "no majority with disk space"),
+        (undated, Cause::ClockWrong, "a leader with a wrong clock"),
+    ];
+    let unwritable = unwritable.into_iter().filter(|(count, ..)| *count > 0);
+    let unwritable = unwritable.map(|(count, cause, what)| Problem {
+        cause,
         verdict: Verdict::Unavailable,
-        text: format!(
-            "{full} of {all} groups have no majority with disk space: their sessions take no \
-             appends"
-        ),
+        text: format!("{count} of {all} groups have {what}: their sessions take no appends"),
     });
     let rated = |(cause, text): (Cause, String)| Problem { cause, verdict: cause.verdict(), text };
-    full_groups.into_iter().chain(problems.into_iter().map(rated)).collect()
+    unwritable.chain(problems.into_iter().map(rated)).collect()
 }
 
 /// Groups the nodes by their signing keys, if there are several.
@@ -106,12 +113,14 @@ fn broken_links(nodes: &[NodeRow]) -> impl Iterator<Item = String> {
     })
 }
 
-/// The nodes from which others withhold leaderships, unless they report the cause themselves.
+/// The nodes from which others withhold leaderships, unless they report the cause themselves. A
+/// node that was paused or cut off accuses the others, but these go on leading.
 fn avoided_nodes(nodes: &[NodeRow]) -> impl Iterator<Item = String> {
     let mut avoided: BTreeSet<&String> =
         nodes.iter().flat_map(|node| &node.report().avoided_nodes).collect();
     for node in nodes {
-        if node.report().sickness.is_some() || node.report().slow {
+        let NodeReport { sickness, slow, crashes, .. } = node.report();
+        if sickness.is_some() || *slow || *crashes > 0 || node.leads > 0 {
             avoided.remove(&node.node);
         }
     }
@@ -120,11 +129,27 @@ fn avoided_nodes(nodes: &[NodeRow]) -> impl Iterator<Item = String> {
     })
 }
 
-fn restarting_nodes(nodes: &[NodeRow]) -> impl Iterator<Item = String> {
-    let restarting: BTreeSet<&String> =
-        nodes.iter().flat_map(|node| &node.report().restarting_nodes).collect();
-    restarting.into_iter().map(|node| {
-        format!("{node} keeps restarting or reconnecting, and gets no leaderships: check its log")
+/// The text follows the node's name.
+fn crashes(report: &NodeReport) -> Option<String> {
+    let count = Some(report.crashes).filter(|count| *count > 0)?;
+    Some(format!("keeps crashing ({count} times in a row): check its log, exit status and memory"))
+}
+
+/// A single node leads in spite of its crashes, so they are only a warning.
+fn crashing_alone(nodes: &[NodeRow]) -> Option<String> {
+    let [node] = nodes else { return None };
+    Some(format!("warning on {}: it {}", node.node, crashes(node.report())?))
+}
+
+/// A drain is no problem while a load balancer has another node. Any other state is one already.
+fn no_ready_node(nodes: &[NodeRow]) -> Option<String> {
+    let drained = nodes.iter().filter(|node| node.state == "draining");
+    let drained: Vec<&str> = drained.map(|node| node.node.as_str()).collect();
+    (!drained.is_empty() && nodes.iter().all(|node| node.state != "ready")).then(|| {
+        format!(
+            "no node is ready: end the drain of {} with `starcite ops undrain`",
+            drained.join(" or ")
+        )
     })
 }
 
@@ -159,12 +184,12 @@ fn of_node(node: &NodeRow) -> Vec<(Cause, String)> {
         disk_free_inodes: _, disk_is_filled_by_design: _, disk_is_full: _, disk_used_bytes: _,
         groups_not_ready: _, no_space: _, notice_causes: _, notices: _, reason: _, signing_key: _,
         stalled_changes: _, start: _, unhealable_group: _, unrepaired_session: _,
-        differing_clocks: _, restarting_nodes: _,
+        crashes: _, differing_clocks: _,
         // These show no problem.
         chunks_repacked: _, chunks_to_repack: _, core_loads: _, cores: _, cores_for_groups: _,
         deletions_by_group: _, deletions_pending: _, groups_hosted: _, io: _, memory_bytes: _,
         minutes: _, sessions: _, tails: _, ten_seconds: _, uptime_ms: _, uptime_seconds: _,
-        version: _,
+        restarting_nodes: _, version: _,
     } = report;
 
     let mut problems: Vec<(Cause, String)> = Vec::new();

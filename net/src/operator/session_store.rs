@@ -4,6 +4,7 @@ use model::config::SESSION_STORE_MAX_SIZE;
 use model::health::Cause;
 use model::limits::SESSION_STORE_BYTES_PER_SHARD_MIN;
 use node::NodeStatus;
+use shard::Condition;
 
 /// With less room a shard counts as full before it has refused a session, as after a restart.
 const ROOM_BYTES_MIN: u64 = 4096;
@@ -22,7 +23,8 @@ impl SessionStore {
         let share = (bytes_max / shards.len() as u64).max(SESSION_STORE_BYTES_PER_SHARD_MIN);
         let shards = || shards.iter().flatten();
         let used = shards().map(|shard| shard.gauges.session_bytes).max().unwrap_or(0);
-        let is_full = share < used + ROOM_BYTES_MIN || shards().any(|it| it.refuses_sessions);
+        let is_full = share < used + ROOM_BYTES_MIN
+            || shards().any(|it| it.conditions.contains(&Condition::SessionsFull));
         SessionStore { percent: used * 100 / share, is_full }
     }
 

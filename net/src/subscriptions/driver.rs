@@ -260,18 +260,20 @@ impl Driver {
             )
         });
         let denied = self.denied.borrow();
-        let mut revoked = denied.iter().filter(|(_, denial)| **denial == Denial::Revoked);
-        let revoked = revoked.next().map(|(first, _)| {
-            format!(
-                "has stopped the webhooks of revoked tokens ({}), such as {first:?}; put them \
-                 again with a valid token, or delete them",
-                1 + revoked.count()
-            )
+        let kinds = [
+            (Denial::Revoked, "webhooks of revoked tokens", "put them again with a valid token"),
+            (Denial::Suspended, "subscriptions of suspended callers", "resume their callers"),
+        ];
+        let stopped = kinds.into_iter().filter_map(|(kind, what, remedy)| {
+            let mut ids = denied.iter().filter(|(_, denial)| **denial == kind).map(|(id, _)| id);
+            let first = ids.next()?;
+            Some(format!(
+                "has stopped the {what} ({}), such as {first:?}; {remedy}, or delete them",
+                1 + ids.count()
+            ))
         });
-        self.state
-            .webhooks
-            .notices
-            .set(notice.into_iter().chain(suspended).chain(revoked).collect());
+        let notices = notice.into_iter().chain(suspended).chain(stopped);
+        self.state.webhooks.notices.set(notices.collect());
     }
 
     fn report_backlog(&self, is_watching: bool) {

@@ -128,7 +128,9 @@ fn a_disk_is_judged_by_what_is_left() {
 
 #[test]
 fn a_node_is_judged_by_its_state() {
-    check(node("draining", |_| {}), Verdict::Healthy, None);
+    let drained = || node("draining", |_| {});
+    assert_eq!(verdict_of(&[drained(), named("b", |_| {})]), (Verdict::Healthy, Vec::new()));
+    is_degraded(drained(), "no node is ready: end the drain of a with");
     check(silent("ready"), Verdict::Healthy, None);
     is_degraded(silent("lost"), "no sign of life");
     is_degraded(silent("starting"), "sends no report");
@@ -193,7 +195,7 @@ fn a_notice_counts_with_a_known_cause_without_one_and_with_a_later_one() {
 #[test]
 fn the_worst_comes_first_and_decides() {
     let filling = named("b", |report| report.session_store_percent = 80);
-    let groups = GroupCounts { all: 4, leaderless: 3, full: 0 };
+    let groups = GroupCounts { all: 4, leaderless: 3, ..GroupCounts::default() };
     let (verdict, problems) = judge(&[filling, silent("suspect")], groups);
     assert_eq!(verdict, Verdict::Unavailable);
     let starts = ["3 of 4 groups have no leader", "a gives no sign", "warning on b"];
@@ -224,11 +226,27 @@ fn a_node_that_leads_nothing_is_explained_once() {
 }
 
 #[test]
-fn a_node_that_keeps_restarting_is_named_once() {
-    let watching = |name| named(name, |report| report.restarting_nodes = vec!["c".to_owned()]);
-    let (verdict, problems) = verdict_of(&[watching("a"), watching("b"), named("c", |_| {})]);
+fn only_a_node_itself_says_that_it_keeps_crashing() {
+    let accuser = named("a", |report| {
+        report.restarting_nodes = vec!["b".to_owned()];
+        report.avoided_nodes = vec!["b".to_owned()];
+    });
+    let leader = NodeRow { leads: 5, ..named("b", |_| {}) };
+    let crashing = named("c", |report| report.crashes = 3);
+    let (verdict, problems) = verdict_of(&[accuser, leader, crashing.clone()]);
     assert_eq!((verdict, problems.len()), (Verdict::Degraded, 1));
-    assert!(problems[0].starts_with("c keeps restarting"), "{problems:?}");
+    assert!(problems[0].starts_with("c keeps crashing (3 times in a row)"), "{problems:?}");
+
+    check(crashing, Verdict::Healthy, Some("warning on c: it keeps crashing"));
+}
+
+#[test]
+fn a_group_is_unavailable_under_a_leader_with_a_wrong_clock() {
+    let nodes = [named("a", |_| {}), named("b", |report| report.clock_error_seconds = Some(60))];
+    for (voters, expected) in [("ab", Verdict::Degraded), ("ba", Verdict::Unavailable)] {
+        let groups = GroupCounts::of(&[Some(group(0, voters))], &by_tag(&nodes));
+        assert_eq!(judge(&nodes, groups).0, expected);
+    }
 }
 
 #[test]
@@ -274,7 +292,8 @@ fn released_reports_get_the_released_verdicts() {
     for line in RELEASED.lines() {
         let overview: Overview = serde_json::from_str(line).unwrap();
         let leaderless = overview.groups_without_leader;
-        let groups = GroupCounts { all: overview.leaders.len(), leaderless, full: 0 };
+        let groups =
+            GroupCounts { all: overview.leaders.len(), leaderless, ..GroupCounts::default() };
         let (verdict, problems) = judge(&overview.nodes, groups);
         assert_eq!((verdict.name(), &problems), (&*overview.verdict, &overview.problems));
         assert_eq!(serde_json::to_string(&overview).unwrap(), line);

@@ -319,10 +319,17 @@ impl Options {
             "damage" if matches!(value, "on" | "none") => self.spreads_damage = value == "on",
             "ailment" if value == "none" => self.illness = None,
             "ailment" if value == "on" => self.change_illness(|_| {}),
-            "ailment" => {
+            "ailment" | "second" if value != "none" => {
                 let found = AILMENTS.iter().find(|it| it.1 == value);
                 let ailment = found.ok_or(format!("{text}: no such ailment"))?.0;
-                self.change_illness(|illness| illness.ailment = ailment);
+                self.change_illness(|illness| match name {
+                    "ailment" => (illness.ailment, illness.second) = (ailment, None),
+                    _ => illness.second = Some(ailment),
+                });
+            }
+            "second" => self.change_illness(|illness| illness.second = None),
+            "drain" if matches!(value, "on" | "none") => {
+                self.change_illness(|illness| illness.drains = value == "on");
             }
             "role" => {
                 let found = ROLES.iter().find(|it| it.1 == value);

@@ -31,7 +31,7 @@ const LONG_TESTS: [&str; 18] = [
     "test(/^storage::restoring::.*(layout_v1|postgres)$/)",
     "test(/^storage::layouts::threads::(v1::|.*_in_postgres$)/)",
     "test(/^storage::memory::a_start_after_a_kill_/)",
-    "test(/^tests::ailments::no_ailment_in_any_role_/)",
+    "test(/^tests::ailments::no_(ailment_in_any_role|two_ailments)_/)",
     "test(/^sick::a_sick_node_/)",
     "test(/^cluster::cores::/)",
     "(test(/^cluster::read_rounds::/) - test(/_rights_and_life$|_replays_a_long_answer$/))",

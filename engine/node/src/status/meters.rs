@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 use model::ids::ShardId;
 use model::metric::Metric;
+use shard::Condition;
 use shard::effect::{Facts, Gauges};
 
 /// Counters and gauges of a shard.
@@ -82,8 +83,8 @@ const GAUGES: [(Metric, Level); 21] = [
     (Metric::GroupsShort, |l| l.shard.groups_short),
     (Metric::GroupsOfOneZone, |l| l.shard.groups_of_one_zone),
     (Metric::GroupsQuiet, |l| l.shard.groups_quiet),
-    (Metric::NoSpace, |l| u64::from(l.shard.no_space)),
-    (Metric::Slow, |l| u64::from(l.shard.slow)),
+    (Metric::NoSpace, |l| u64::from(l.conditions.contains(&Condition::NoSpace))),
+    (Metric::Slow, |l| u64::from(l.conditions.contains(&Condition::ShortOfCpu))),
     (Metric::RequestsWaiting, |l| l.requests as u64),
     (Metric::RequestBytesWaiting, |l| l.request_bytes as u64),
 ];
@@ -92,6 +93,7 @@ const GAUGES: [(Metric, Level); 21] = [
 #[derive(Debug)]
 pub(crate) struct Levels {
     pub(crate) shard: Gauges,
+    pub(crate) conditions: Vec<Condition>,
     /// Requests that were admitted and not yet answered.
     pub(crate) requests: usize,
     /// Bytes of those requests.

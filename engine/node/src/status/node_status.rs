@@ -11,18 +11,17 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use metrics::gauge;
 use model::cluster::{DataNode, NameTag};
-use model::ids::{self, GroupId, Placement, Seq, SessionId, ShardId};
+use model::ids::{self, GroupId, Placement, Seq, ShardId};
 use model::intent::Intent;
 use model::metric::Metric;
-use shard::NodeId;
 use shard::cluster::clocks::ClockRange;
 use shard::cluster::lost_groups::LostGroups;
 use shard::cluster::replacement::{Consent, Requests, Responder};
-use shard::cluster::sickness::Sickness;
 use shard::cluster::{Cluster, tag};
-use shard::effect::{ChunkBytes, Gauges, Lack, OverdueErasure};
+use shard::effect::{ChunkBytes, Gauges, Lack};
 use shard::neighbours::NeighbourStatus;
 use shard::operator_targets::OperatorTargets;
+use shard::{Condition, NodeId};
 
 use crate::driver::Clock;
 use crate::status::majority::{Affiliation, Affiliations, HEARING, Majority};
@@ -102,8 +101,7 @@ impl Readiness {
 #[derive(Debug, Clone, Default)]
 pub struct ShardStatus {
     pub gauges: Gauges,
-    /// Whether a full disk keeps it from taking appends.
-    pub is_full: bool,
+    pub conditions: Vec<Condition>,
     /// The pending deletions and redactions of each group that has some.
     pub deletions_by_group: BTreeMap<GroupId, usize>,
     /// A group that the node cannot serve as it should, and the reason.
@@ -111,41 +109,15 @@ pub struct ShardStatus {
     /// A group without a replica here, whose leader is out of this node's reach.
     pub unreachable_group: Option<GroupId>,
     pub lost_groups: LostGroups,
-    /// The data nodes that this node does not hear although another node does.
-    pub broken_links: Vec<NameTag>,
-    pub sickness: Option<Sickness>,
-    /// The nodes that have repeatedly failed to take over groups or to keep them.
-    pub avoided_nodes: Vec<NameTag>,
-    /// The nodes that keep exiting soon after their start.
-    pub restarting_nodes: Vec<NameTag>,
-    /// By how much a wrong clock is ahead, or behind if negative.
-    pub clock_error_seconds: Option<i64>,
-    pub differing_clocks: Vec<NameTag>,
     /// The groups in which this node has a part, each with the leader as far as this node knows,
     /// and whether this node has a replica.
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
-    /// What keeps the shard from completing deletions until an operator acts.
-    pub erasure_obstacle: Option<String>,
-    pub overdue_erasure: Option<OverdueErasure>,
-    /// A group whose snapshots keep failing, with the cause.
-    pub snapshot_failure: Option<String>,
-    /// The last damage that the shard has found in a table.
-    pub damaged_table: Option<shard::TableDamage>,
-    /// A group with damaged records, of which no live replica can send a snapshot.
-    pub unhealable_group: Option<GroupId>,
-    /// The path of a chunk whose header, directory or trailer is damaged.
-    pub damaged_chunk: Option<String>,
-    /// A session with a damaged block whose repair has failed.
-    pub unrepaired_session: Option<SessionId>,
     /// Whether it knows of damage that it has yet to repair.
     pub is_damaged: bool,
     /// The last verification of its files that it has passed.
     pub verified: u64,
     /// Why events stay in chunks, as of the last order to evict.
     pub chunk_bytes: ChunkBytes,
-    /// Whether the shard has recently refused a session for lack of memory, and has no more room
-    /// now.
-    pub refuses_sessions: bool,
 }
 
 /// How this node sees another one.
@@ -173,8 +145,7 @@ pub struct NodeStatus {
     factor: u32,
     placement: Placement,
     began: Instant,
-    /// Makes the status report for other nodes.
-    reporter: OnceLock<Reporter>,
+    reporter: OnceLock<Box<dyn Reporter>>,
     shards: Vec<Mutex<Option<ShardStatus>>>,
     neighbours: Mutex<Neighbours>,
     /// The times that this node may store, and the clock that they refer to.
@@ -201,15 +172,12 @@ pub struct NodeStatus {
     replacements: Mutex<Requests>,
 }
 
-/// Makes a node's status report.
-type Report = dyn Fn(&NodeStatus, Readiness) -> Bytes + Send + Sync;
+/// The part of a server that knows the nodes' names and this node's settings.
+pub trait Reporter: fmt::Debug + Send + Sync {
+    /// The status report for other nodes: a JSON object.
+    fn report(&self, status: &NodeStatus, readiness: Readiness) -> Bytes;
 
-struct Reporter(Box<Report>);
-
-impl fmt::Debug for Reporter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Reporter")
-    }
+    fn name_of(&self, status: &NodeStatus, node: NameTag) -> String;
 }
 
 #[derive(Debug, Default)]
@@ -488,7 +456,10 @@ impl NodeStatus {
 
     /// By how much this node's clock is ahead, or behind if negative, if it is wrong.
     pub fn clock_error_seconds(&self) -> Option<i64> {
-        lock(&self.shards[0]).as_ref()?.clock_error_seconds
+        lock(&self.shards[0]).as_ref()?.conditions.iter().find_map(|condition| match condition {
+            Condition::WrongClock { seconds } => Some(*seconds),
+            _ => None,
+        })
     }
 
     /// How this node sees another one.
@@ -574,15 +545,18 @@ impl NodeStatus {
     /// The status report for other nodes, as of now: a JSON object.
     pub(crate) fn own_report(&self, readiness: Readiness) -> Bytes {
         let reporter = self.reporter.get();
-        reporter.map_or(Bytes::from_static(b"{}"), |Reporter(report)| report(self, readiness))
+        reporter.map_or(Bytes::from_static(b"{}"), |reporter| reporter.report(self, readiness))
     }
 
-    /// Sets the function that makes the status report. Only the first call counts.
-    pub fn set_reporter(
-        &self,
-        report: impl Fn(&NodeStatus, Readiness) -> Bytes + Send + Sync + 'static,
-    ) {
-        self.reporter.get_or_init(|| Reporter(Box::new(report)));
+    /// A node's name, for the log.
+    pub(crate) fn name_of(&self, node: NameTag) -> String {
+        let name = self.reporter.get().map(|reporter| reporter.name_of(self, node));
+        name.unwrap_or_else(|| format!("{:08x}", node.0))
+    }
+
+    /// Only the first call counts.
+    pub fn set_reporter(&self, reporter: impl Reporter + 'static) {
+        self.reporter.get_or_init(|| Box::new(reporter));
     }
 
     pub fn own(&self) -> NameTag {

@@ -18,7 +18,7 @@ use std::fs::File;
 use std::future::poll_fn;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TrySendError};
@@ -38,9 +38,7 @@ use runtime::{LogError, LogIo, SyncStrategy};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
-use shard::effect::{
-    BatchNumber, Completion, Disk, DiskOp, FileName, LogWrite, ReadSource, SegmentNumber,
-};
+use shard::effect::{BatchNumber, Completion, Disk, DiskOp, LogWrite, ReadSource, SegmentNumber};
 use shard::wal::end;
 
 use crate::inbox::Inbox;
@@ -223,8 +221,8 @@ impl ShardDisk {
         self.0.flush_priority.set(is_room_short);
     }
 
-    pub(crate) fn path_of(&self, file: FileName) -> PathBuf {
-        self.0.dir.file(file)
+    pub(crate) fn dir(&self) -> &ShardDir {
+        &self.0.dir
     }
 
     /// Free bytes on the shard's file system; `None` if the system does not say.

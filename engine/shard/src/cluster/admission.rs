@@ -1,6 +1,8 @@
 //! Decides whether a follower with a full disk takes a leader's entries. Its log would take room
 //! that a checkpoint or a snapshot needs, but the group may need its vote to commit a deletion.
 
+use std::fmt;
+
 /// The state of a shard's disk, and of the work that needs room on it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct DiskPressure {
@@ -27,8 +29,11 @@ pub(crate) struct FollowerView {
     pub(crate) others_have_quorum: bool,
 }
 
+/// Why a follower declines entries. The leader sends them again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DeclineReason {
+pub enum DeclineReason {
+    /// The disk has room, but the log's queue has none.
+    LogBehind,
     /// A log that cannot write its backlog would acknowledge further entries no sooner.
     LogStuck,
     /// The follower does not know yet whether the other voters have a quorum.
@@ -37,8 +42,21 @@ pub(crate) enum DeclineReason {
     ReserveShort,
     /// An erasure may wait for a snapshot that releases old segments.
     Erasing,
-    /// See [`spares_reserve`].
+    /// An eviction or a deletion ends with a flush.
     FlushNeedsReserve,
+}
+
+impl fmt::Display for DeclineReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            DeclineReason::LogBehind => "the disk writes the log more slowly than entries arrive",
+            DeclineReason::LogStuck => "the disk has no room for the entries that wait already",
+            DeclineReason::Starting => "the disk is full, and the other voters are not known yet",
+            DeclineReason::ReserveShort => "the disk is full, and its reserve is short",
+            DeclineReason::Erasing => "an erasure needs the room that is left",
+            DeclineReason::FlushNeedsReserve => "a flush needs the room that is left",
+        })
+    }
 }
 
 pub(crate) fn admit_entries(disk: DiskPressure, group: FollowerView) -> Result<(), DeclineReason> {

@@ -8,7 +8,6 @@ use model::ids::{Duration, Instant};
 use model::limits::{DECLINED_WAIT, PEER_SILENCE_MS};
 
 use crate::base::slot_set::GroupSlot;
-use crate::cluster::restarts::Restarts;
 
 /// The wait after a first failure, which each further one doubles.
 const WAIT_MIN: Duration = Duration::from_secs(2);
@@ -46,12 +45,15 @@ pub(crate) struct NodeHealth {
     is_on_trial: bool,
     /// Whether its last round trip was too slow. The node takes a second longer to say so itself.
     pub(crate) has_slow_link: bool,
+    /// Whether its clock may be why it accepts no leaderships. It would then serve no group.
+    pub(crate) has_doubtful_clock: bool,
+    /// Whether its log writes are much slower than this node's.
+    pub(crate) has_slow_disk: bool,
     failures: u32,
     failed_at: Option<Instant>,
     succeeded_at: Option<Instant>,
     /// When it last gave a group to a node that accepts no leaderships. A slow node never does.
     resigned_at: Option<Instant>,
-    pub(crate) restarts: Restarts,
 }
 
 impl NodeHealth {
@@ -59,7 +61,6 @@ impl NodeHealth {
         let wait = match motive {
             Motive::Balance if self.is_on_trial && !self.offers.is_empty() => return false,
             Motive::Balance if self.has_slow_link => return false,
-            Motive::Balance if self.restarts.is_on_probation(now) => return false,
             Motive::Balance => self.wait(),
             Motive::Order => DECLINED_WAIT,
             Motive::Urgent => URGENT_WAIT,
@@ -74,6 +75,11 @@ impl NodeHealth {
 
     pub(crate) fn keeps_failing(&self, now: Instant) -> bool {
         REPORTED_FAILURES_MIN <= self.failures && self.is_failing(now)
+    }
+
+    /// Whether this node can see why that one would accept no leaderships.
+    pub(crate) fn has_symptom(&self) -> bool {
+        self.has_slow_link || self.has_slow_disk || self.has_doubtful_clock
     }
 
     pub(crate) fn has_resigned(&self, now: Instant) -> bool {
@@ -127,7 +133,7 @@ impl NodeHealth {
             }
             self.failed_at = Some(now);
         } else if was_alive {
-            *self = NodeHealth { restarts: self.restarts, ..NodeHealth::default() };
+            *self = NodeHealth::default();
         }
         self.require_trial();
     }

@@ -50,7 +50,7 @@ pub(crate) fn is_slow_trip(time: Duration, other: Duration, timing: Timing) -> b
     timing.election_timeout() * 5 / 6 <= time && other < time / SLOWER_MIN
 }
 
-fn is_slow_sync(time: Duration, other: Duration, timing: Timing) -> bool {
+pub(crate) fn is_slow_sync(time: Duration, other: Duration, timing: Timing) -> bool {
     timing.election_timeout() / 3 <= time && other < time / SLOWER_MIN
 }
 

@@ -19,6 +19,8 @@ pub(crate) struct LeaderView<'a> {
     pub(crate) is_draining: bool,
     /// Whether it also gives up those for which operators prefer it.
     pub(crate) must_resign: bool,
+    /// Whether its groups take no writes, not even the order that ends a drain.
+    pub(crate) cannot_serve: bool,
     pub(crate) is_damaged: bool,
     pub(crate) is_busy: bool,
     pub(crate) has_slow_network: bool,
@@ -34,7 +36,9 @@ pub(crate) struct Candidate {
     pub(crate) can_lead: bool,
     /// Whether it would lead the group if operators preferred it, even if it is slow.
     pub(crate) can_lead_on_order: bool,
-    /// Whether it is intact and at worst slow, and would not give the group back.
+    /// Whether it is intact and would take the group's writes, even if it is drained.
+    pub(crate) can_serve: bool,
+    /// Whether it is also at worst slow, and would not give the group back.
     pub(crate) can_keep: bool,
     pub(crate) is_settled: bool,
     pub(crate) is_worse_connected: bool,
@@ -56,7 +60,7 @@ pub(crate) enum TransferReason {
     /// The leader must give up the group, and none of those nodes is fit.
     OtherVoter,
     /// The leader must resign, and no voter accepts leaderships.
-    FastestSlowVoter,
+    LastResort,
     /// A damaged group heals only under another leader.
     Healing,
 }
@@ -119,21 +123,29 @@ pub(crate) fn choose_transferee(
         (leader.preferred.as_ref().and_then(named), TransferReason::Preferred),
         (better.find_map(named), TransferReason::Placement),
         (fit().next().filter(|_| is_urgent), TransferReason::OtherVoter),
-        (fastest_slow_voter(leader, &voters), TransferReason::FastestSlowVoter),
+        (last_resort(leader, &voters), TransferReason::LastResort),
         (voters.iter().find(is_able).filter(|_| leader.is_damaged), TransferReason::Healing),
     ];
     let choice = choices.into_iter().find_map(|(voter, reason)| Some((voter?.id, reason)));
     choice.ok_or(StayReason::NoFitVoter)
 }
 
-fn fastest_slow_voter<'a>(leader: &LeaderView, voters: &'a [Candidate]) -> Option<&'a Candidate> {
-    // A willing voter that only lags, or has just failed, is worth waiting for.
-    if !leader.must_resign || voters.iter().any(|voter| voter.can_lead) {
+/// The fastest slow voter, or else a drained one in the place of a leader that cannot serve.
+fn last_resort<'a>(leader: &LeaderView, voters: &'a [Candidate]) -> Option<&'a Candidate> {
+    // A willing voter that only lags, or has just failed, is worth waiting for. A silent one is
+    // only while the group is served.
+    let is_awaited =
+        |voter: &Candidate| voter.can_lead && (voter.lag.is_some() || !leader.cannot_serve);
+    if !leader.must_resign || voters.iter().any(is_awaited) {
         return None;
     }
 
     // A slow follower of a busy group always seems to lag.
-    let is_able =
-        |voter: &&Candidate| voter.can_keep && voter.accepts_transfer && voter.lag.is_some();
-    voters.iter().filter(is_able).min_by_key(|voter| (voter.is_failing, voter.response_time))
+    let is_able = |voter: &&Candidate| {
+        (voter.can_keep || (leader.cannot_serve && voter.can_serve))
+            && voter.accepts_transfer
+            && voter.lag.is_some()
+    };
+    let rank = |voter: &&Candidate| (!voter.can_keep, voter.is_failing, voter.response_time);
+    voters.iter().filter(is_able).min_by_key(rank)
 }

@@ -7,5 +7,6 @@ pub(crate) mod group;
 mod kept_entries;
 mod leadership;
 mod members;
+pub(crate) mod moves;
 pub(crate) mod replica;
 pub(crate) mod splitting;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use node::{NodeStatus, ShardStatus};
+use shard::Condition;
 
 use super::node_report::CoreLoad;
 
@@ -32,7 +33,7 @@ impl CoreThreads {
                 cpu_ms: threads.get(&core).and_then(|thread| cpu_ms(thread)),
                 leads: sum(|shard| shard.gauges.groups_led),
                 sessions: sum(|shard| shard.gauges.sessions),
-                slow: own().any(|shard| shard.gauges.slow),
+                slow: own().any(|shard| shard.conditions.contains(&Condition::ShortOfCpu)),
                 tails: sum(|shard| shard.gauges.tails),
             }
         };

@@ -17,6 +17,8 @@ pub(crate) struct GroupCounts {
     pub(crate) leaderless: usize,
     /// Groups with a leader, whose majority would need a full node.
     pub(crate) full: usize,
+    /// Groups whose leader has a wrong clock.
+    pub(crate) undated: usize,
 }
 
 impl GroupCounts {
@@ -30,11 +32,13 @@ impl GroupCounts {
         };
         // During a change of members, an entry needs a majority of the old voters too.
         let is_full = |row: &&GroupRow| lacks_room(&row.voters) || lacks_room(&row.outgoing);
+        let leaders = rows.iter().flatten().filter_map(|row| nodes.get(&row.leader.tag()));
 
         GroupCounts {
             all: rows.len(),
             leaderless: rows.iter().filter(|row| row.is_none()).count(),
             full: rows.iter().flatten().filter(is_full).count(),
+            undated: leaders.filter(|node| node.report().clock_error_seconds.is_some()).count(),
         }
     }
 }

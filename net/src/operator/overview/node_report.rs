@@ -29,6 +29,8 @@ pub struct NodeReport {
     /// How the threads are pinned.
     pub cores: Option<String>,
     pub cores_for_groups: Option<usize>,
+    /// Its crashes in a row, while it is on probation for them; else 0.
+    pub crashes: u32,
     pub damaged_chunk: Option<String>,
     pub damaged_table: Option<String>,
     /// The parts of `deletions_pending`, for the groups that have some.
@@ -58,7 +60,7 @@ pub struct NodeReport {
     /// Why the node is not ready. `Some(None)` if it is ready; `None` if it does not say.
     #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub reason: Option<Option<String>>,
-    /// The nodes that keep exiting soon after their start.
+    /// This node, if it has `crashes`. A node of 0.7.0 lists others here, by a guess.
     pub restarting_nodes: Vec<String>,
     pub session_store_percent: u64,
     pub sessions: u64,

@@ -4,19 +4,17 @@
 use model::cluster::NodeName;
 use model::config::ERASE_WITHIN;
 use model::ending::Holder;
-use node::ShardStatus;
 use shard::effect::{ErasureStage, OverdueErasure};
 
 use crate::operator::{Operator, name_of};
 
-/// The oldest overdue erasure of a node's shards, with what it waits for.
+/// Says what the erasure waits for.
 pub(super) fn describe(
     operator: &Operator,
-    shards: &[ShardStatus],
+    erasure: &OverdueErasure,
     known: &[NodeName],
-) -> Option<String> {
-    let overdue = shards.iter().filter_map(|shard| shard.overdue_erasure.as_ref());
-    let OverdueErasure { age, stage } = overdue.max_by_key(|overdue| overdue.age)?;
+) -> String {
+    let OverdueErasure { age, stage } = erasure;
     let seconds = age.as_millis() / 1_000;
 
     let name = |holder: &Holder| match holder {
@@ -28,7 +26,7 @@ pub(super) fn describe(
     };
     let cause = match stage {
         ErasureStage::Expired => {
-            return Some(format!("a session has expired {seconds} s ago, and is not deleted yet"));
+            return format!("a session has expired {seconds} s ago, and is not deleted yet");
         }
         ErasureStage::Copying => ", for a copy of the events that forks share".to_owned(),
         ErasureStage::Erasing(holders) if holders.is_empty() => String::new(),
@@ -37,5 +35,5 @@ pub(super) fn describe(
         }
     };
     let limit = ERASE_WITHIN.name;
-    Some(format!("an erasure exceeds {limit}, and has waited {seconds} s{cause}"))
+    format!("an erasure exceeds {limit}, and has waited {seconds} s{cause}")
 }

@@ -86,6 +86,8 @@ names! {
         IllVoter "voter ill for good",
         IllLearner "learner ill for good",
         IllRemovedNode "removed node ill for good",
+        TwoIllNodes "two nodes ill at once",
+        DrainBesideIllNodes "drain beside two ill nodes",
     }
 }
 

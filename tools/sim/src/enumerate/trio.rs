@@ -8,6 +8,7 @@ use model::ids::{Duration, Instant, Micros, Now, Placement, ShardId};
 use model::request::Request;
 use raft::{Body, NodeId, Role};
 use shard::cluster::Cluster;
+use shard::cluster::crashes::Crashes;
 use shard::effect::{Completion, DiskOp, Effect, Facts, FromShard, Input, TailId, Ticket, ToShard};
 use shard::operator_targets::OperatorTargets;
 use shard::peer::PeerMessage;
@@ -140,6 +141,7 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
         shard: ShardId(0),
         log_id: own.0 ^ 0x51,
         life: 1,
+        crashes: Crashes::default(),
         hot_bytes_max: size.hot_bytes_max,
         session_bytes_max: u64::MAX,
         session_cache_bytes: size.cache_bytes,

@@ -38,6 +38,10 @@ pub(crate) enum Role {
 pub(crate) struct Illness {
     pub(crate) ailment: Ailment,
     pub(crate) role: Role,
+    /// The ailment of another node. Both nodes are voters then.
+    pub(crate) second: Option<Ailment>,
+    /// Whether a healthy node is drained beside those two.
+    pub(crate) drains: bool,
 }
 
 /// Each ailment with its name on the command line, and its counter.
@@ -65,11 +69,29 @@ pub(crate) const ROLES: [(Role, &str, Fault); 3] = [
 impl Illness {
     pub(crate) fn of(seed: u64) -> Illness {
         let mut dice = Dice::new(seed, Concern::Illness);
-        Illness { ailment: dice.pick(&AILMENTS).0, role: dice.pick(&ROLES).0 }
+        let (ailment, role) = (dice.pick(&AILMENTS).0, dice.pick(&ROLES).0);
+        let second = Some(dice.pick(&AILMENTS).0).filter(|_| dice.permille(333));
+        Illness { ailment, role, second, drains: dice.permille(500) }
     }
 
-    pub(crate) fn faults(self) -> impl Iterator<Item = Fault> {
-        let ailment = AILMENTS.into_iter().filter(move |it| it.0 == self.ailment).map(|it| it.2);
-        ailment.chain(ROLES.into_iter().filter(move |it| it.0 == self.role).map(|it| it.2))
+    pub(crate) fn has(self, ailment: Ailment) -> bool {
+        self.ailment == ailment || self.second == Some(ailment)
+    }
+}
+
+impl Ailment {
+    pub(crate) fn fault(self) -> Fault {
+        AILMENTS.into_iter().find(|it| it.0 == self).expect("the table is complete").2
+    }
+
+    /// Whether the node still acknowledges entries in time, so that a quorum can rely on it.
+    pub(crate) fn keeps_vote(self) -> bool {
+        matches!(self, Ailment::SlowDisk | Ailment::NoArchive | Ailment::WrongClock)
+    }
+}
+
+impl Role {
+    pub(crate) fn fault(self) -> Fault {
+        ROLES.into_iter().find(|it| it.0 == self).expect("the table is complete").2
     }
 }

@@ -9,6 +9,7 @@ use model::limits;
 use raft::{Index, NodeId, Term};
 use shard::ListSummary;
 use shard::cluster::Cluster;
+use shard::cluster::crashes::Crashes;
 use shard::cluster::replacement::{Requests, Rounds};
 use shard::effect::{Input, TailId, Ticket};
 use shard::recovery::{self, Seen};
@@ -113,6 +114,9 @@ pub(crate) struct Node {
     pub(crate) process: Option<Process>,
     /// Counts its processes. Events for an earlier process are ignored.
     pub(crate) life: u32,
+    /// What its next start finds in the file `starts`, and when its process started.
+    pub(crate) crashes: Crashes,
+    pub(crate) started_at: Time,
     /// Its process is paused until then.
     pub(crate) paused_until: Time,
     /// Its cores are paused until then.
@@ -186,6 +190,7 @@ pub(crate) struct Frame {
     pub(crate) log_kept_bytes: usize,
     /// Number of earlier processes.
     pub(crate) life: u32,
+    pub(crate) crashes: Crashes,
     pub(crate) cluster: Cluster,
     /// The id of its logs.
     pub(crate) log_id: u64,
@@ -205,6 +210,7 @@ impl Frame {
             shard: ShardId(shard),
             log_id: self.log_id,
             life: u64::from(self.life) << 32,
+            crashes: self.crashes,
             hot_bytes_max: self.hot_bytes_max,
             session_bytes_max: u64::MAX,
             session_cache_bytes: self.cache,

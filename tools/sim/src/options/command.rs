@@ -27,6 +27,7 @@ Options apply from left to right, to those that the seed has chosen.
   ailment=on|none|NAME    one node stays ill after the audits: down full stuck-disk slow-disk
                           slow-network mute deaf broken-link narrow-link restart-loop no-archive
                           wrong-clock; role=voter|learner|removed says which
+  second=none|NAME        after ailment=, another node is ill too; drain=on|none drains a third
   nodes=N clients=N       the size of the cluster, and the number of ordinary clients
   factor=N                the replication factor, which nodes=N sets to N
   load=light              a short run with few requests and dense faults, as most seeds choose

@@ -69,7 +69,7 @@ impl Options {
         }
         let illness = self.illness.get_or_insert(Illness::of(self.seed));
         change(illness);
-        if illness.ailment == Ailment::NoArchive && self.archive.is_none() {
+        if illness.has(Ailment::NoArchive) && self.archive.is_none() {
             self.set_feature("archive", true);
         }
         (self.drill, self.rollback, self.spreads_damage) = (false, false, false);

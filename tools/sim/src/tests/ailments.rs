@@ -1,4 +1,4 @@
-//! One node stays ill, in each way and in each role.
+//! One node stays ill, in each way and in each role, or two do.
 
 use crate::base::count::{Fault, Reached};
 use crate::faults::ailment::{AILMENTS, ROLES};
@@ -33,4 +33,30 @@ fn no_ailment_in_any_role_keeps_the_others_from_archiving() {
 #[test]
 fn text_is_erased_beside_a_member_that_answers_and_stays_behind() {
     reaches(&format!("{OPTIONS} ailment=full role=voter"), &[Reached::ErasedBesideLaggingMember]);
+}
+
+fn check_pair(seed: usize, nodes: usize, first: &str, second: &str) {
+    let ailments = format!("ailment={first} second={second} drain=on");
+    let run = counts_of(&format!("{seed} {OPTIONS} nodes={nodes} {ailments}"));
+    assert_eq!(run.faults(Fault::DrainBesideIllNodes), 1, "{run}");
+}
+
+#[test]
+fn a_drain_beside_a_wrong_clock_and_another_ailment_stops_no_write() {
+    for (seed, (_, name, _)) in AILMENTS.into_iter().enumerate() {
+        check_pair(seed, 3, "wrong-clock", name);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_two_ailments_stop_the_writes_of_a_majority() {
+    for (seed, (_, first, _)) in AILMENTS.into_iter().enumerate() {
+        for (_, second, _) in &AILMENTS[seed..] {
+            check_pair(seed, 5, first, second);
+        }
+        for first_of_three in ["slow-disk", "no-archive"] {
+            check_pair(seed, 3, first_of_three, first);
+        }
+    }
 }

@@ -28,11 +28,12 @@ impl World {
             Ailment::SlowNetwork => {
                 links.for_each(|(from, to)| self.network.slow(from, to, 200 * MILLI));
             }
-            Ailment::Mute => self.network.shape(|from, _| from == node),
-            Ailment::Deaf => self.network.shape(|_, to| to == node),
+            Ailment::Mute => others.iter().for_each(|to| self.network.set_cut(node, *to, true)),
+            Ailment::Deaf => others.iter().for_each(|from| self.network.set_cut(*from, node, true)),
             Ailment::BrokenLink => {
-                let ends = [node, self.turns.pick(&others)];
-                self.network.shape(|from, to| ends.contains(&from) && ends.contains(&to));
+                let other = self.turns.pick(&others);
+                self.network.set_cut(node, other, true);
+                self.network.set_cut(other, node, true);
             }
             Ailment::NarrowLink => {
                 links.for_each(|(from, to)| self.network.narrow(from, to, NARROW_BYTES_PER_SECOND));

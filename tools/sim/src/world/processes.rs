@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use histories::verdict::Kind;
 use model::ids::Duration;
+use shard::cluster::crashes::Crashes;
 use shard::cluster::{Cluster, replacement};
 use shard::recovery::check_owner;
 use shard::timing::Timing;
@@ -48,6 +49,7 @@ impl World {
             hot_bytes_max,
             log_kept_bytes,
             life: self.nodes[node].life,
+            crashes: self.nodes[node].crashes,
             cluster,
             log_id: self.nodes[node].log_id,
             has_archive: self.options.archive.is_some(),
@@ -89,6 +91,7 @@ impl World {
         this.stalled_until.fill(crate::base::queue::Time(0));
         this.process = Some(Process::new(shards));
         let (life, now) = (this.life, self.now());
+        self.nodes[node].started_at = now;
         for shard in 0..count {
             self.plan_turn(node, shard, 0);
             let at = now + 1 + self.turns.below(TICK);
@@ -151,6 +154,8 @@ impl World {
         let now = self.now();
         self.count_evictions(node);
         let Some(process) = self.nodes[node].process.take() else { return };
+        let this = &mut self.nodes[node];
+        this.crashes = this.crashes.after_crash(Duration::from_micros(now - this.started_at));
         for disk in &mut self.nodes[node].disks {
             disk.end(end, &mut self.counters);
         }
@@ -182,6 +187,7 @@ impl World {
         (this.broken, this.unopened) = (None, None);
         (this.scarred, this.rotten, this.is_copy) = (false, false, false);
         this.was_restored = false;
+        this.crashes = Crashes::default();
         this.reconciled = Default::default();
         this.disks.iter_mut().for_each(crate::machines::disk::Disk::empty);
     }
@@ -195,6 +201,7 @@ impl World {
         let this = &mut self.nodes[node];
         (this.log_id, this.is_copy) = (log_id, !marked);
         this.was_restored = true;
+        this.crashes = Crashes::default();
         this.reconciled = Default::default();
         for (disk, copy) in this.disks.iter_mut().zip(disks) {
             disk.restore(copy);

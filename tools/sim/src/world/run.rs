@@ -172,6 +172,8 @@ pub(crate) fn found(options: Options) -> World {
                 disks: disks.collect(),
                 process: None,
                 life: 0,
+                crashes: Default::default(),
+                started_at: Time(0),
                 paused_until: Time(0),
                 stalled_until: vec![Time(0); shards as usize],
                 unopened: None,

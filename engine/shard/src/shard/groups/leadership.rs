@@ -10,8 +10,9 @@ use crate::cluster::node_health::Motive;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::sickness::Sickness;
 use crate::cluster::tag;
-use crate::cluster::transferee::{Candidate, LeaderView, choose_transferee};
+use crate::cluster::transferee::{Candidate, LeaderView, TransferReason, choose_transferee};
 use crate::shard::groups::group::Group;
+use crate::shard::groups::moves::MoveReason;
 use crate::shard::{GroupSlot, Shard};
 
 /// The most that a slow network or transferee adds to the timeout of a transfer.
@@ -20,7 +21,7 @@ const TRANSFER_DELAY_MAX: Duration = Duration::from_secs(2);
 impl Shard {
     /// Takes new targets from operators. Groups move, and leaderships are transferred, from the
     /// next tick on.
-    pub(crate) fn intent(&mut self, targets: OperatorTargets, now: Now) {
+    pub(crate) fn intent(&mut self, targets: OperatorTargets) {
         assert!(targets.preferred.is_sorted_by_key(|(group, _)| *group), "found by its number");
         assert!(!targets.write.is_empty(), "some node holds data");
         let (placement, own) = (self.options.placement, self.options.cluster.own);
@@ -30,7 +31,6 @@ impl Shard {
         // Most targets only drain a node, and the placement takes a hash for each group and node.
         let moves = targets.write != self.targets.write
             || targets.doublings.complete != self.targets.doublings.complete;
-        let begins_drain = targets.drains(tag(own)) && !self.targets.drains(tag(own));
         self.targets = targets;
         for slot in self.groups.slots() {
             if moves {
@@ -43,10 +43,6 @@ impl Shard {
                 self.note_activity(slot);
             }
         }
-        // A node that leads nothing stops at once, and the others must not count that as a crash.
-        if begins_drain && self.sickness() != Some(Sickness::StalledDisk) {
-            self.send_pulses(now);
-        }
         self.neighbours.full.retry_at_once();
         self.neighbours.order_soon();
     }
@@ -58,21 +54,42 @@ impl Shard {
         replicas(placed_as, &self.targets.write, self.options.cluster.factor)
     }
 
-    /// Whether this node transfers its leaderships away: it must resign, or its CPU, network, disk
-    /// or archive is worse than those of other nodes.
+    /// Whether this node transfers its leaderships away.
     pub(crate) fn is_draining(&self) -> bool {
-        self.must_resign() || self.is_slow() || self.health.sickness.is_some()
+        self.reason_to_drain().is_some()
     }
 
-    /// Whether this node gives up even the groups that operators want it to lead: they drain it, it
-    /// is about to stop, it has no room to write, its clock is wrong, or damage affects all its
-    /// groups.
+    /// It must resign, keeps crashing, or its CPU, network, disk or archive is worse than those of
+    /// other nodes.
+    fn reason_to_drain(&self) -> Option<MoveReason> {
+        let sickness = self.health.sickness.map(|sickness| match sickness {
+            Sickness::SlowNetwork { .. } => MoveReason::SlowNetwork,
+            Sickness::SlowDisk { .. } | Sickness::StalledDisk => MoveReason::SlowDisk,
+            Sickness::FailingArchive => MoveReason::FailingArchive,
+        });
+        self.reason_to_resign()
+            .or(self.health.resigns_for_crashes.then_some(MoveReason::Crashes))
+            .or(sickness)
+            .or_else(|| self.is_slow().then_some(MoveReason::ShortOfCpu))
+    }
+
+    /// Whether this node gives up even the groups that operators want it to lead.
     fn must_resign(&self) -> bool {
-        self.targets.drains(tag(self.options.cluster.own))
-            || self.log_writes.lacks_room
-            || self.clock_error_seconds().is_some()
-            || self.files.damage.lacks_keys
-            || self.machine.lacks_pinned()
+        self.reason_to_resign().is_some()
+    }
+
+    fn reason_to_resign(&self) -> Option<MoveReason> {
+        let is_drained = self.targets.drains(tag(self.options.cluster.own));
+        let are_all_damaged = self.files.damage.lacks_keys || self.machine.lacks_pinned();
+        self.reason_not_to_serve()
+            .or(is_drained.then_some(MoveReason::Drained))
+            .or(are_all_damaged.then_some(MoveReason::Damage))
+    }
+
+    /// Why the groups that this node leads take no writes.
+    fn reason_not_to_serve(&self) -> Option<MoveReason> {
+        let wrong_clock = self.clock_error_seconds().map(|_| MoveReason::WrongClock);
+        wrong_clock.or(self.log_writes.lacks_room.then_some(MoveReason::NoRoom))
     }
 
     /// A group with damaged records here, of which no live voter is known to have all records. The
@@ -134,12 +151,18 @@ impl Shard {
         voters.iter().filter(|id| **id != self.options.cluster.own).any(could)
     }
 
-    /// Whether a node is at worst slow, and would not give a group back. Its pulse does not say why
-    /// it accepts no leaderships. But a drain is known to all nodes, a full node is not ready, and
-    /// any other grave reason shows in the node's own transfers.
-    fn can_keep(&self, node: NodeId, slot: GroupSlot) -> bool {
+    /// Whether a node would take a group's writes as its leader. Its pulse does not say why it
+    /// accepts no leaderships. But a full node is not ready, and a wrong clock shows.
+    fn can_serve(&self, node: NodeId, slot: GroupSlot) -> bool {
         self.can_send_snapshot(node, slot)
             && self.neighbours.is_ready(node)
+            && !self.health.has_doubtful_clock(node)
+    }
+
+    /// Whether a node is at worst slow, and would not give a group back. A drain is known to all
+    /// nodes, and any other grave reason shows in the node's own transfers.
+    fn can_keep(&self, node: NodeId, slot: GroupSlot) -> bool {
+        self.can_serve(node, slot)
             && !self.targets.drains(tag(node))
             && !self.health.has_resigned(node)
     }
@@ -172,8 +195,8 @@ impl Shard {
             if left == 0 {
                 return;
             }
-            let Some(transferee) = self.transferee(slot, now) else { continue };
-            left -= usize::from(self.transfer(slot, transferee, now));
+            let Some((transferee, reason)) = self.transferee(slot, now) else { continue };
+            left -= usize::from(self.transfer(slot, transferee, reason, now));
         }
     }
 
@@ -182,7 +205,7 @@ impl Shard {
     pub(crate) fn avoid_broken_links(&mut self, now: Now) {
         for slot in self.active_groups.involved.to_vec() {
             if let Some(transferee) = self.better_connected(&self.groups[slot], now) {
-                self.transfer(slot, transferee, now);
+                self.transfer(slot, transferee, MoveReason::BrokenLink, now);
             }
         }
     }
@@ -192,7 +215,13 @@ impl Shard {
     }
 
     /// Returns whether the transfer has begun.
-    fn transfer(&mut self, slot: GroupSlot, transferee: NodeId, now: Now) -> bool {
+    fn transfer(
+        &mut self,
+        slot: GroupSlot,
+        transferee: NodeId,
+        reason: MoveReason,
+        now: Now,
+    ) -> bool {
         assert!(transferee != self.options.cluster.own, "a node does not hand over to itself");
         let timing = self.options.cluster.timing;
         let mut round_trip = self.health.round_trip;
@@ -207,6 +236,7 @@ impl Shard {
         if has_begun {
             self.health.record(transferee).note_offer(slot, now.monotonic);
             self.facts.leaderships_given += 1;
+            self.health.moves.record(reason, Some(transferee));
             self.wake(slot);
         }
         has_begun
@@ -240,8 +270,8 @@ impl Shard {
                 || connectivity.is_missed(tag(node), own, &members))
     }
 
-    /// The node that should lead a group in place of this one.
-    fn transferee(&self, slot: GroupSlot, now: Now) -> Option<NodeId> {
+    /// The node that should lead a group in place of this one, and why.
+    fn transferee(&self, slot: GroupSlot, now: Now) -> Option<(NodeId, MoveReason)> {
         let group = &self.groups[slot];
         if !self.may_transfer(group) {
             return None;
@@ -254,6 +284,7 @@ impl Shard {
             wanted: &group.wanted,
             is_draining: self.is_draining(),
             must_resign: self.must_resign(),
+            cannot_serve: self.reason_not_to_serve().is_some(),
             is_damaged: self.files.damage.groups.contains(&group.id),
             is_busy: self.stalls.is_slow(),
             has_slow_network: self.has_slow_network(),
@@ -264,7 +295,9 @@ impl Shard {
             is_intact: self.can_send_snapshot(id, slot),
             can_lead: self.can_lead(id, group.id),
             can_lead_on_order: !self.targets.drains(tag(id))
+                && (self.can_lead(id, group.id) || self.can_serve(id, slot))
                 && self.neighbours.can_lead_on_order(id, group.id, self.targets.seq),
+            can_serve: self.can_serve(id, slot),
             can_keep: self.can_keep(id, slot),
             is_settled: self.neighbours.is_settled(id, now.monotonic),
             is_worse_connected: self.is_worse_connected(id, group, now),
@@ -273,7 +306,15 @@ impl Shard {
             is_failing: self.health.is_failing(id, now),
             response_time: self.response_time(id),
         });
-        choose_transferee(&leader, voters).ok().map(|(transferee, _)| transferee)
+        let (transferee, choice) = choose_transferee(&leader, voters).ok()?;
+        let reason = if choice == TransferReason::Preferred {
+            MoveReason::Preferred
+        } else if leader.is_damaged {
+            MoveReason::Damage
+        } else {
+            self.reason_to_drain().unwrap_or(MoveReason::Balance)
+        };
+        Some((transferee, reason))
     }
 }
 

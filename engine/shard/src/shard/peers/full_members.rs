@@ -8,7 +8,7 @@ use model::ids::{Duration, Instant, Now};
 use model::limits::FULL_NODE_BYTES_PER_SECOND;
 use raft::{Body, Index, Message, NodeId, PeerState, PeerStatus};
 
-use crate::cluster::admission::{DiskPressure, FollowerView, admit_entries};
+use crate::cluster::admission::{DeclineReason, DiskPressure, FollowerView, admit_entries};
 use crate::cluster::connectivity::SETTLING_TIME;
 use crate::cluster::peer::PeerMessage;
 use crate::cluster::tag;
@@ -95,14 +95,20 @@ impl Shard {
         }
     }
 
-    /// Whether this node declines a leader's entries, since its log would take room that a
-    /// checkpoint or a snapshot needs.
-    pub(super) fn declines_entries(&self, slot: GroupSlot, is_committed: bool, now: Now) -> bool {
+    /// Declines a leader's entries if the log would take room that a checkpoint or a snapshot
+    /// needs.
+    pub(super) fn check_disk_room(
+        &self,
+        slot: GroupSlot,
+        is_committed: bool,
+        now: Now,
+    ) -> Result<(), DeclineReason> {
         let space = &self.files.space;
         // Each replicated append asks, and nearly all disks have room.
-        (space.no_space_to_write() || space.is_sparse(self.wal.current_segment()))
-            && admit_entries(self.disk_pressure(now), self.follower_view(slot, is_committed))
-                .is_err()
+        if !space.no_space_to_write() && !space.is_sparse(self.wal.current_segment()) {
+            return Ok(());
+        }
+        admit_entries(self.disk_pressure(now), self.follower_view(slot, is_committed))
     }
 
     /// Commits the log up to the entry before a leader's declined ones. The leader's heartbeats

@@ -15,12 +15,14 @@ use model::ids::{Duration, GroupId, Instant, Micros, Now, Placement, ShardId};
 use model::limits::{LOG_STALL_TIMEOUT, NEIGHBOUR_RETENTION};
 use raft::{Body, Content, Message, NodeId, Role};
 
+use crate::cluster::admission::DeclineReason;
 use crate::cluster::clocks::{CLOCK_INTERVAL, ClockSample};
 use crate::cluster::connectivity::SETTLING_TIME;
 pub use crate::cluster::peer::NeighbourStatus;
 use crate::cluster::peer::{PeerMessage, Pulse};
 use crate::cluster::pulse_pace::PulsePace;
 use crate::cluster::vitals::{ReceivedVitals, Vitals};
+use crate::shard::groups::moves::MoveReason;
 use crate::shard::jobs::Notice;
 use crate::shard::peers::full_members::FullMembers;
 use crate::shard::peers::partitions::Partitions;
@@ -141,6 +143,11 @@ impl Neighbours {
         self.named(name).any(|it| it.is_alive() && it.is_ready() && it.is_draining())
     }
 
+    /// Whether a live node of this name accepts leaderships.
+    pub(crate) fn accepts_leading(&self, name: NameTag) -> bool {
+        self.named(name).any(|it| it.is_alive() && !it.is_draining())
+    }
+
     fn named(&self, name: NameTag) -> impl Iterator<Item = &Neighbour> {
         let id = |incarnation| NodeId(MemberId::new(name, incarnation).0);
         self.nodes.range(id(0)..=id(u32::MAX)).map(|(_, neighbour)| neighbour)
@@ -259,7 +266,8 @@ impl Shard {
                 if message.from != from {
                     return;
                 }
-                if !self.has_room_for(slot, &message, now) {
+                if let Err(reason) = self.admit_message(slot, &message, now) {
+                    self.health.declined = Some((reason, now.monotonic));
                     return self.commit_before_declined(slot, &message);
                 }
                 if !is_readable(&message) {
@@ -300,15 +308,20 @@ impl Shard {
         }
     }
 
-    /// Whether the disk and the log's queue have room for a message's entries. If not, this node
-    /// declines them, and the leader sends them again.
-    fn has_room_for(&self, slot: GroupSlot, message: &Message, now: Now) -> bool {
-        let Body::Append { entries, committed, .. } = &message.body else { return true };
-        let backlog = self.wal.backlog_bytes() as u64;
-        entries.last().is_none_or(|last| {
-            backlog < LOG_BACKLOG_SEGMENTS * self.options.segment_bytes
-                && !self.declines_entries(slot, last.index <= *committed, now)
-        })
+    /// Checks that the disk and the log's queue have room for a message's entries.
+    fn admit_message(
+        &self,
+        slot: GroupSlot,
+        message: &Message,
+        now: Now,
+    ) -> Result<(), DeclineReason> {
+        let Body::Append { entries, committed, .. } = &message.body else { return Ok(()) };
+        let Some(last) = entries.last() else { return Ok(()) };
+        self.check_disk_room(slot, last.index <= *committed, now)?;
+        if self.wal.backlog_bytes() as u64 >= LOG_BACKLOG_SEGMENTS * self.options.segment_bytes {
+            return Err(DeclineReason::LogBehind);
+        }
+        Ok(())
     }
 
     pub(crate) fn raft_message(&mut self, slot: GroupSlot, message: Message) {
@@ -393,25 +406,17 @@ impl Shard {
             return;
         }
         let neighbour = self.nodes_entry(node, now);
-        let (was_linked, was_alive) = (neighbour.linked, neighbour.is_alive());
-        let was_draining = neighbour.is_draining();
+        let was_alive = neighbour.is_alive();
         let silence =
             if neighbour.linked { now.monotonic.since(neighbour.seen) } else { Duration::ZERO };
         (neighbour.linked, neighbour.seen) = (is_connected, now.monotonic);
         // The connection to it may come later than the one from it, and pulses are dropped until
         // then.
         neighbour.pace.hurry();
-        if is_connected && !was_linked {
-            self.health.record(node).restarts.note_start(now.monotonic);
-        }
         if !is_connected {
             self.turn.notices.push_back(Notice::LinkLost(node));
             self.neighbours.full.nodes.remove(&node);
-            let record = self.health.record(node);
-            record.note_disconnect(was_alive, silence, now.monotonic);
-            if was_alive {
-                record.restarts.note_exit(was_draining, now.monotonic);
-            }
+            self.health.record(node).note_disconnect(was_alive, silence, now.monotonic);
             let neighbour = self.nodes_entry(node, now);
             neighbour.clock = None;
             let (shards, watched) = (neighbour.shards, neighbour.watched.iter_mut());
@@ -472,6 +477,7 @@ impl Shard {
             let status = group.node.status();
             if status.leader == Some(node) {
                 group.node.suspect_leader();
+                self.health.moves.record(MoveReason::LeaderSilent, Some(node));
             } else if status.role == Role::Leader && group.node.membership().is_member(node) {
                 group.node.wake();
             } else {
@@ -605,6 +611,7 @@ impl Shard {
             if has_others && group.node.status().role == Role::Leader {
                 group.node.step_down();
                 self.facts.leaderships_dropped += 1;
+                self.health.moves.record(MoveReason::StalledDisk, None);
                 self.wake(slot);
             }
         }

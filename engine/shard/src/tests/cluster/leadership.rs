@@ -377,7 +377,7 @@ fn nodes_that_are_all_slow_keep_what_they_lead() {
     for own in founders() {
         let neighbours = net.nodes[&own].shard.as_ref().unwrap().neighbours();
         assert!(neighbours.iter().all(|other| other.ready && !other.draining), "{neighbours:?}");
-        assert!(!net.gauges(own).slow);
+        assert!(!net.shard(own).is_slow());
     }
 }
 

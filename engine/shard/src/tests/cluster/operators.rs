@@ -500,21 +500,21 @@ fn a_shard_that_stands_still_again_and_again_leads_nothing() {
     let mut net = three();
     net.call(&create("s"));
     let slow = net.leaders()[&0];
-    assert!(0 < net.gauges(slow).groups_led && !net.gauges(slow).slow);
+    assert!(0 < net.gauges(slow).groups_led && !net.shard(slow).is_slow());
     // One long pause is no habit, as long as no node is taken for dead.
     net.pass_without(&[slow], 200);
     net.pass(1_000);
-    assert!(0 < net.gauges(slow).groups_led && !net.gauges(slow).slow);
+    assert!(0 < net.gauges(slow).groups_led && !net.shard(slow).is_slow());
     for _ in 0..25 {
         net.pass_without(&[slow], 90);
         net.pass(10);
     }
-    assert_eq!((net.gauges(slow).groups_led, net.gauges(slow).slow), (0, true));
+    assert_eq!((net.gauges(slow).groups_led, net.shard(slow).is_slow()), (0, true));
     net.append("s", "goes on");
     net.pass(9_000);
     assert_eq!(net.gauges(slow).groups_led, 0, "it is asked to keep pace for a while first");
     net.pass(6_000);
-    assert!(0 < net.gauges(slow).groups_led && !net.gauges(slow).slow);
+    assert!(0 < net.gauges(slow).groups_led && !net.shard(slow).is_slow());
     assert_eq!(net.leaders()[&0], slow);
     for _ in 0..25 {
         net.pass_without(&[slow], 90);

@@ -8,7 +8,7 @@ use raft::NodeId;
 use crate::cluster::node_health::Motive;
 use crate::cluster::tag;
 use crate::cluster::transferee::TransferReason::{
-    FastestSlowVoter, Healing, OtherVoter, Placement, Preferred,
+    Healing, LastResort, OtherVoter, Placement, Preferred,
 };
 use crate::cluster::transferee::{Candidate, LeaderView, StayReason, choose_transferee};
 
@@ -20,6 +20,7 @@ fn leader(conditions: &str) -> LeaderView<'static> {
         wanted: &[NameTag(1), NameTag(2), NameTag(3)],
         is_draining: false,
         must_resign: false,
+        cannot_serve: false,
         is_damaged: false,
         is_busy: false,
         has_slow_network: false,
@@ -32,6 +33,7 @@ fn leader(conditions: &str) -> LeaderView<'static> {
             "draining" => leader.is_draining = true,
             "resigning" => (leader.is_draining, leader.must_resign) = (true, true),
             "slow-network" => (leader.is_draining, leader.has_slow_network) = (true, true),
+            "cannot-serve" => leader.cannot_serve = true,
             "damaged" => leader.is_damaged = true,
             "busy" => leader.is_busy = true,
             other => panic!("{other} is no condition of a leader"),
@@ -53,6 +55,7 @@ fn voter(description: &str) -> Candidate {
         is_intact: true,
         can_lead: true,
         can_lead_on_order: true,
+        can_serve: true,
         can_keep: true,
         is_settled: true,
         is_worse_connected: false,
@@ -68,6 +71,7 @@ fn voter(description: &str) -> Candidate {
                 (voter.can_lead, voter.can_lead_on_order, voter.can_keep) = (false, false, false);
             }
             "damaged" => (voter.is_intact, voter.can_lead, voter.can_keep) = (false, false, false),
+            "full" => (voter.can_lead, voter.can_serve, voter.can_keep) = (false, false, false),
             "new" => voter.is_settled = false,
             "cut" => voter.is_worse_connected = true,
             "lagging" => voter.lag = Some(LEARNER_LAG_MAX + 1),
@@ -112,13 +116,18 @@ fn a_leadership_moves_or_stays_for_a_reason() {
         ("slow-network", "1 silent, 3", Ok((3, Placement))),
         ("draining", "1 slow, 3 failing, 4", Ok((4, OtherVoter))),
         ("draining", "1 slow, 3 slow", Err(UNFIT)),
-        ("resigning", "1 slow, 3 slow lagging", Ok((3, FastestSlowVoter))),
-        ("resigning", "1 slow, 3 slow failing", Ok((1, FastestSlowVoter))),
+        ("resigning", "1 slow, 3 slow lagging", Ok((3, LastResort))),
+        ("resigning", "1 slow, 3 slow failing", Ok((1, LastResort))),
         ("resigning", "1 slow, 3 lagging", Err(UNFIT)),
         ("resigning", "1 slow silent, 3 slow backed-off, 4 drained", Err(UNFIT)),
+        ("resigning", "1 silent, 3 slow", Err(UNFIT)),
+        ("resigning cannot-serve", "1 slow, 3 drained", Ok((1, LastResort))),
+        ("resigning cannot-serve", "1 drained, 3 full", Ok((1, LastResort))),
+        ("resigning cannot-serve", "1 silent, 3 drained", Ok((3, LastResort))),
+        ("resigning cannot-serve", "1 lagging, 3 drained", Err(UNFIT)),
         ("damaged", "1 damaged, 3 drained", Ok((3, Healing))),
         ("damaged", "1 damaged, 3 lagging", Err(UNFIT)),
-        ("damaged resigning", "1 drained, 3 slow", Ok((3, FastestSlowVoter))),
+        ("damaged resigning", "1 drained, 3 slow", Ok((3, LastResort))),
     ];
     for (conditions, voters, expected) in rows {
         let choice = choose_transferee(&leader(conditions), voters.split(',').map(voter));

@@ -1,4 +1,4 @@
-//! Nodes that answer, but keep restarting, cannot write to the archive, or decline entries.
+//! Nodes that answer, but keep crashing, cannot write to the archive, or decline entries.
 
 use histories::dice::noise;
 use model::command::Create;
@@ -8,6 +8,7 @@ use model::ids::{Duration, GroupId};
 use model::limits::FULL_NODE_BYTES_PER_SECOND;
 use raft::NodeId;
 
+use crate::cluster::crashes::Crashes;
 use crate::cluster::peer::PeerMessage;
 use crate::cluster::sickness::Sickness;
 use crate::cluster::tag;
@@ -16,6 +17,7 @@ use crate::shard::Options;
 use crate::tests::cluster::sickness::balanced;
 use crate::tests::cluster::{Net, founders, has_entries, options};
 use crate::tests::world::{FakeDisk, blank, create, creation};
+use crate::{Condition, LeadershipMove, MoveReason};
 
 /// Three founders with one group and other settings.
 fn cluster_with(change: impl Fn(Options) -> Options) -> Net {
@@ -36,51 +38,120 @@ impl Net {
         self.pass(millis);
         self.gauges(node).groups_led
     }
+
+    fn restart_after_crashes(&mut self, node: NodeId, crashes: u32) {
+        self.kill(node);
+        self.nodes.get_mut(&node).unwrap().options.crashes = Crashes(crashes);
+        self.restart(node);
+    }
+
+    fn take_moves(&mut self, node: NodeId) -> Vec<LeadershipMove> {
+        self.nodes.get_mut(&node).unwrap().shard.as_mut().unwrap().take_leadership_moves()
+    }
 }
 
 #[test]
-fn a_node_that_keeps_crashing_leads_again_only_after_a_longer_life() {
+fn each_crash_doubles_the_probation_until_a_long_life_ends_the_count() {
+    let seconds = [0, 2, 3, 4, 6, u32::MAX].map(|it| Crashes(it).probation().as_millis() / 1_000);
+    assert_eq!(seconds, [0, 0, 40, 80, 320, 320]);
+
+    let after = |count, seconds| Crashes(count).after_crash(Duration::from_secs(seconds)).0;
+    assert_eq!([after(0, 0), after(2, 119), after(2, 120)], [1, 3, 1]);
+    assert_eq!([after(3, 159), after(3, 160), after(u32::MAX, 0)], [4, 1, u32::MAX]);
+}
+
+#[test]
+fn a_node_that_keeps_crashing_says_so_and_leads_only_where_it_must() {
     let (mut net, [a, b, c], share) = balanced();
-    let led: Vec<u64> = (0..5).map(|_| net.crash_and_run(c, 6_000)).collect();
-    assert_eq!(led, [share, share, 0, 0, 0]);
-    assert_eq!(net.shard(a).restarting_nodes(), [tag(c)]);
+    net.restart_after_crashes(c, 2);
+    net.pass(6_000);
+    assert_eq!((net.gauges(c).groups_led, net.shard(c).conditions(net.now)), (share, vec![]));
 
-    net.pass(9_000);
-    assert_eq!(net.gauges(c).groups_led, share);
-    assert_eq!(net.shard(a).restarting_nodes(), []);
+    net.restart_after_crashes(c, 3);
+    assert_eq!(net.shard(c).conditions(net.now), [Condition::Crashing(Crashes(3))]);
+    net.pass(20_000);
+    assert_eq!(net.gauges(c).groups_led, 0);
+    assert_eq!([a, b].map(|node| net.shard(node).conditions(net.now)), [vec![], vec![]]);
 
-    assert_eq!(net.crash_and_run(c, 3_000), 0);
     net.drain(&[a, b]);
     net.pass(10_000);
     assert_eq!(net.gauges(a).groups_led + net.gauges(b).groups_led, 0, "a drain does not wait");
-}
-
-#[test]
-fn restarts_after_a_drain_delay_nothing() {
-    let (mut net, [.., c], share) = balanced();
-    for _ in 0..5 {
-        net.drain(&[c]);
-        net.pass(500);
-        net.crash_and_run(c, 100);
-        net.drain(&[]);
-        net.pass(5_000);
-        assert_eq!(net.gauges(c).groups_led, share);
-    }
-}
-
-#[test]
-fn an_exit_after_a_drain_does_not_hide_a_crash_loop() {
-    let (mut net, [.., c], share) = balanced();
-    for _ in 0..3 {
-        net.crash_and_run(c, 6_000);
-    }
-    net.drain(&[c]);
-    net.pass(500);
-    net.crash_and_run(c, 100);
     net.drain(&[]);
-    net.pass(6_000);
-    assert_eq!(net.gauges(c).groups_led, share);
-    assert_eq!(net.crash_and_run(c, 6_000), 0);
+    net.pass(16_000);
+    assert_eq!((net.gauges(c).groups_led, net.shard(c).conditions(net.now)), (share, vec![]));
+}
+
+#[test]
+fn crashing_nodes_leave_one_node_that_accepts_leaderships() {
+    let [a, b, c] = founders().try_into().unwrap();
+    for (crashing, left) in [(&[a, b][..], c), (&[b, c], a), (&[a, b, c], c)] {
+        let (mut net, ..) = balanced();
+        crashing.iter().for_each(|node| net.restart_after_crashes(*node, 9));
+        net.pass(10_000);
+        assert_eq!(net.gauges(left).groups_led, net.leaders().len() as u64, "{crashing:?}");
+        let seen = net.shard(b).neighbours();
+        assert!(seen.iter().any(|it| it.node == left && it.ready && !it.draining), "{seen:?}");
+
+        let transfers = net.transfers();
+        net.pass(5_000);
+        assert_eq!(net.transfers(), transfers);
+    }
+}
+
+#[test]
+fn a_node_without_its_archive_resigns_beside_a_slow_one_whatever_their_names() {
+    let [a, b, c] = founders().try_into().unwrap();
+    for (slow, refused) in [(a, c), (c, a)] {
+        let (mut net, ..) = balanced();
+        net.delays.insert(slow, 130_000);
+        net.give(refused, Input::ArchiveFailing(true));
+        net.pass(15_000);
+        assert_eq!(net.gauges(b).groups_led, net.leaders().len() as u64);
+    }
+}
+
+#[test]
+fn a_drained_node_keeps_and_takes_the_groups_that_a_wrong_clock_cannot_serve() {
+    for has_led in [false, true] {
+        let (mut net, [a, b, c], _) = balanced();
+        let groups = net.leaders().len() as u64;
+        net.drain(&if has_led { vec![a, b] } else { vec![] });
+        net.pass(5_000);
+        net.clock_errors.insert(c, 7_200);
+        net.pass(5_000);
+        net.kill(b);
+        net.pass(5_000);
+        net.drain(&[a]);
+        net.pass(1_000);
+        let transfers = net.transfers();
+        net.pass(10_000);
+        assert_eq!((net.gauges(a).groups_led, net.transfers()), (groups, transfers));
+        assert_eq!(net.gauges(a).groups_to_give, 0);
+    }
+}
+
+#[test]
+fn each_move_of_a_leadership_has_its_reason() {
+    let (mut net, [a, b, c], share) = balanced();
+    let count = |moves: Vec<LeadershipMove>, reason| {
+        assert!(moves.iter().all(|it| it.reason == reason), "{moves:?}");
+        moves.iter().map(|it| it.groups).sum::<u64>()
+    };
+    for node in [a, b, c] {
+        net.take_moves(node);
+    }
+
+    net.drain(&[c]);
+    net.pass(5_000);
+    assert_eq!(count(net.take_moves(c), MoveReason::Drained), share);
+    net.drain(&[]);
+    net.pass(5_000);
+    let returned = [a, b].map(|node| count(net.take_moves(node), MoveReason::Balance));
+    assert_eq!(returned.iter().sum::<u64>(), share);
+
+    net.kill(c);
+    let (reason, node) = (MoveReason::LeaderSilent, Some(tag(c)));
+    assert_eq!(net.take_moves(a), [LeadershipMove { reason, node, groups: share }]);
 }
 
 #[test]

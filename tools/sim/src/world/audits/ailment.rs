@@ -3,8 +3,10 @@
 //! timeout or an election could end a wait by accident.
 
 mod duties;
+mod pair;
 
 use histories::verdict::Kind;
+use model::limits::SLOW_PAUSE_MAX;
 use objects::archiver::ARCHIVE_FAILING_AFTER;
 use raft::NodeId;
 
@@ -18,7 +20,7 @@ use crate::world::run::MEMBERS;
 const REPLICAS_MIN: usize = 3;
 /// The time in which the nodes adapt to a slow, stuck or full node, a cut or a wrong clock.
 const DETECTION: u64 = 10 * SECOND;
-/// The exits after which the other nodes keep their leaderships, and one period more.
+/// The crashes after which a node leaves leading to others, and one period more.
 const RESTARTS_DETECTED: u64 = 4;
 
 /// The ill node, and what the audit knows of it.
@@ -50,10 +52,10 @@ impl World {
     }
 
     fn endure_illness(&mut self, illness: Illness) -> Outcome {
-        let Illness { ailment, role } = illness;
+        let Illness { ailment, role, second, drains } = illness;
         let last = self.nodes.len() - 1;
         let spare = (REPLICAS_MIN <= last).then_some(last);
-        let role = if spare.is_some() { role } else { Role::Voter };
+        let role = if spare.is_some() && second.is_none() { role } else { Role::Voter };
         let node = if role == Role::Learner { last } else { self.turns.index(last) };
         let mut patient = Patient { node, ailment, spare, detected_at: self.now() };
 
@@ -62,12 +64,22 @@ impl World {
             self.restart_into_cluster();
         }
         self.await_members(patient)?;
+        // A clock that drifts may count the probation slowly.
+        let probation = 2 * SLOW_PAUSE_MAX.as_micros();
+        self.finishes(patient, probation, "earlier crashes no longer count", |world| {
+            let mut shards = (0..world.nodes.len()).flat_map(|node| world.shards_of(node));
+            shards.all(|shard| shard.repeated_crashes().is_none())
+        })?;
         // The leaderships return to the nodes that should have them.
         self.run_until(self.now() + 3 * SECOND);
+        if let Some(second) = second {
+            return self.endure_pair(patient, second, drains);
+        }
         let chats = self.begin_runs(patient)?;
 
         self.infect(node, ailment);
-        Illness { ailment, role }.faults().for_each(|fault| self.counters.count(fault));
+        self.counters.count(ailment.fault());
+        self.counters.count(role.fault());
         patient.detected_at = self.now() + detection_time(ailment);
         match role {
             Role::Voter => {}

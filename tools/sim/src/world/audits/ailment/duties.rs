@@ -258,7 +258,7 @@ impl World {
         })
     }
 
-    fn carry_out_beside(&mut self, patient: Patient, command: &Command) -> Outcome {
+    pub(super) fn carry_out_beside(&mut self, patient: Patient, command: &Command) -> Outcome {
         let what = format!("a command for {} succeeds", command.session());
         self.finishes(patient, 0, &what, |world| world.is_carried_out(command))
     }
