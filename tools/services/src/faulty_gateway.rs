@@ -2,6 +2,7 @@
 
 use std::io::{self, BufReader, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 
@@ -51,6 +52,7 @@ pub struct FaultyGateway {
     port: u16,
     /// The faults to come, each with the text that its request has.
     faults: Arc<Mutex<Vec<(String, Fault)>>>,
+    body_bytes_max: Arc<AtomicUsize>,
 }
 
 impl FaultyGateway {
@@ -61,7 +63,8 @@ impl FaultyGateway {
     pub fn start(endpoint: &str) -> FaultyGateway {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let port = listener.local_addr().expect("it is bound").port();
-        let gateway = FaultyGateway { port, faults: Arc::default() };
+        let body_bytes_max = Arc::new(AtomicUsize::new(usize::MAX));
+        let gateway = FaultyGateway { port, faults: Arc::default(), body_bytes_max };
         let (shared, store) = (gateway.clone(), endpoint.trim_start_matches("http://").to_owned());
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -80,6 +83,11 @@ impl FaultyGateway {
     /// Fails the next requests with this in their method or target.
     pub fn fail(&self, with: &str, faults: &[Fault]) {
         self.faults().extend(faults.iter().map(|fault| (with.to_owned(), *fault)));
+    }
+
+    /// Lets each request with a longer body hang, as behind a wrong MTU.
+    pub fn hang_above(&self, body_bytes: usize) {
+        self.body_bytes_max.store(body_bytes, Ordering::Relaxed);
     }
 
     pub fn clear(&self) {
@@ -108,6 +116,9 @@ impl FaultyGateway {
     fn forward(&self, mut client: &TcpStream, mut store: &TcpStream) -> io::Result<()> {
         let mut reader = BufReader::new(client);
         while let Some(Request { method, target, headers, body, .. }) = http::read(&mut reader)? {
+            if body.len() > self.body_bytes_max.load(Ordering::Relaxed) {
+                continue;
+            }
             let mut head = format!("{method} {target} HTTP/1.1\r\n");
             let mut faults = self.faults();
             if let Some(place) = faults.iter().position(|(with, _)| head.contains(with)) {

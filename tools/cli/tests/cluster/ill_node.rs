@@ -1,8 +1,11 @@
 //! One of three nodes answers, but is unfit. The others deliver feeds, apply revocations and erase
 //! deleted text, and `status` names the node.
 
+use std::thread;
 use std::time::Duration;
 
+use model::limits::PEER_SILENCE_MS;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use services::{FakeClock, Fault, FaultyGateway, Seaweed};
 
@@ -12,7 +15,7 @@ use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::directory::Directory;
 use crate::harness::disk::SmallDisk;
 use crate::harness::http::{Request, Response};
-use crate::harness::operator::{give_leadership, metric, ready, run};
+use crate::harness::operator::{give_leadership, insists, metric, ready, run};
 use crate::harness::random::noise;
 use crate::harness::session::unique;
 use crate::harness::tokens::{backend_token, event, list_status, revoke, with};
@@ -95,6 +98,13 @@ impl Drill {
     fn status_says(&self, words: &str) -> bool {
         let (code, text) = run(&self.cluster.nodes[0], &["status"]);
         code != 0 && text.contains(words)
+    }
+
+    /// The problems that `status` on the first node has with one node.
+    fn problems_of(&self, name: &str) -> Vec<String> {
+        let (_, text) = run(&self.cluster.nodes[0], &["status"]);
+        let problems = text.lines().filter_map(|line| line.strip_prefix(&format!("- {name} ")));
+        problems.map(str::to_owned).collect()
     }
 
     fn await_problem(&self, problem: &str) {
@@ -192,15 +202,34 @@ fn a_full_node_stops_no_duty_and_gets_few_entries() {
     drill.cluster.await_ready();
 }
 
-#[test]
-#[ignore = "needs an S3 server"]
-fn a_node_that_the_archive_refuses_leaves_leading_to_the_others() {
-    let bucket = Seaweed::shared().bucket("ill-node");
+/// Only the ill node reaches the bucket through the gateway.
+fn drill_with_gateway(bucket: &str) -> (Drill, FaultyGateway) {
+    let bucket = Seaweed::shared().bucket(bucket);
     let gateway = FaultyGateway::start(&bucket.endpoint);
     let drill = Drill::start(|cluster| {
         cluster.nodes.iter_mut().for_each(|node| node.add_environment(&s3(&bucket)));
         cluster.nodes[ILL].replace_environment("STARCITE_S3_ENDPOINT", &gateway.url());
     });
+    (drill, gateway)
+}
+
+#[test]
+#[ignore = "needs an S3 server"]
+fn a_node_whose_large_writes_to_the_archive_hang_leaves_leading_to_the_others() {
+    let (drill, gateway) = drill_with_gateway("narrow-path");
+    gateway.hang_above(1_400);
+    for (number, chat) in (0..).zip(drill.chats(&json!({}))) {
+        drill.append(&chat, 1, &noise(number, 4_000));
+    }
+
+    drill.await_problem("c cannot write to the archive and leaves leading to others");
+    drill.await_leading(false);
+}
+
+#[test]
+#[ignore = "needs an S3 server"]
+fn a_node_that_the_archive_refuses_leaves_leading_to_the_others() {
+    let (drill, gateway) = drill_with_gateway("ill-node");
     gateway.fail("", &[Fault::Page(403); 10_000]);
     drill.chats(&json!({})).iter().for_each(|chat| drill.append(chat, 1, "unarchived"));
 
@@ -227,7 +256,6 @@ fn a_node_that_keeps_restarting_keeps_no_dead_run_active() {
         let run = json!({"worker": "dead", "ttl_seconds": 10});
         drill.call(0, Request::post(&format!("/v1/sessions/{chat}/runs")).json(&run));
     }
-    // On a busy machine the node is slow, and then leads nothing without being named as restarting.
     let are_lost = (0..15).any(|_| {
         drill.cluster.kill(ILL);
         drill.cluster.restart(ILL);
@@ -246,16 +274,118 @@ fn a_node_that_keeps_restarting_keeps_no_dead_run_active() {
 }
 
 #[test]
-#[ignore = "needs other programs"]
-fn a_node_with_a_wrong_clock_changes_no_data() {
-    let clock = FakeClock::find();
+#[ignore = "slow"]
+fn every_status_names_a_node_from_its_third_crash_until_it_is_stopped() {
+    let mut drill = Drill::start(|_| {});
+    for crash in 1..=5 {
+        drill.cluster.kill(ILL);
+        // On a busy machine, a node that starts may send its report late.
+        let words = ["keeps crashing", "gives no sign of life", "is not ready"];
+        let is_named = |drill: &Drill| {
+            let problems = drill.problems_of("c");
+            problems.iter().any(|text| words.iter().any(|it| text.starts_with(it)))
+        };
+        assert!(is_named(&drill), "crash {crash}");
+        drill.cluster.spawn(ILL);
+        if crash < 3 {
+            drill.cluster.await_ready();
+            assert!(!drill.status_says("keeps crashing"));
+            continue;
+        }
+        let count = format!("c keeps crashing ({crash} times in a row)");
+        until("the node counts its crashes", || {
+            assert!(is_named(&drill), "after crash {crash}");
+            drill.status_says(&count)
+        });
+        throughout(Duration::from_secs(1), "it stays named", || is_named(&drill));
+    }
+    drill.cluster.await_ready();
+    drill.await_leading(false);
+    assert!(drill.cluster.nodes[ILL].log().contains("node keeps crashing"));
+    let moves = drill.cluster.nodes[0].log();
+    assert!(moves.contains("that node led them, and has fallen silent"), "{moves}");
+
+    let (ill, directory) = (&drill.cluster.nodes[ILL], Directory::new());
+    let backup = directory.path().join("backup");
+    let (code, text) = run(ill, &["backup", backup.to_str().unwrap()]);
+    assert_eq!(code, 0, "{text}");
+    assert!(ill.data().join("starts").exists() && !backup.join("starts").exists());
+
+    drill.cluster.stop(ILL);
+    drill.cluster.restart(ILL);
+    assert!(!drill.status_says("keeps crashing"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cluster_serves_although_all_its_nodes_keep_crashing() {
+    let mut drill = Drill::start(|_| {});
+    for _ in 0..4 {
+        (0..3).for_each(|node| drill.cluster.kill(node));
+        (0..3).for_each(|node| drill.cluster.spawn(node));
+        drill.cluster.await_ready();
+    }
+    drill.await_problem("a keeps crashing");
+    let chats = drill.chats(&json!({}));
+    chats.iter().for_each(|chat| drill.append(chat, 1, "served"));
+    give_leadership(&drill.cluster, 0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_was_paused_blames_no_other() {
+    let drill = Drill::start(|_| {});
+    let blames = |name| drill.problems_of(name).iter().any(|it| it.starts_with("keeps "));
+    for _ in 0..4 {
+        drill.cluster.nodes[ILL].signal(Signal::STOP);
+        // The other nodes close their connections meanwhile.
+        thread::sleep(Duration::from_millis(PEER_SILENCE_MS + 2_000));
+        drill.cluster.nodes[ILL].signal(Signal::CONT);
+        drill.cluster.await_ready();
+        throughout(Duration::from_secs(2), "no node has crashed", || {
+            !["a", "b", "c"].into_iter().any(blames)
+        });
+    }
+}
+
+fn drill_with_clock(clock: &FakeClock) -> Drill {
     let drill = Drill::start(|cluster| {
         for (name, value) in clock.variables() {
             cluster.nodes[ILL].add_environment(&[(name, &value)]);
         }
     });
+    FakeClock::remove_shared_memory(drill.cluster.nodes[ILL].pid());
+    drill
+}
+
+#[test]
+#[ignore = "needs other programs"]
+fn a_drain_hands_no_group_to_a_wrong_clock() {
+    let clock = FakeClock::find();
+    let mut drill = drill_with_clock(&clock);
+    let chats = drill.chats(&json!({}));
+    clock.set_offset(2 * HOUR_SECONDS);
+    drill.await_problem("s ahead of those of most nodes");
+    drill.cluster.kill(1);
+
+    let first = &drill.cluster.nodes[0];
+    until("the node is drained", || run(first, &["ops", "drain"]).0 == 0);
+    drill.await_problem("no node is ready: end the drain of a");
+    for number in 1..=3 {
+        // A drain looks for transfers each second.
+        thread::sleep(Duration::from_secs(1));
+        chats.iter().for_each(|chat| drill.append(chat, number, "beside a drain"));
+    }
+    drill.await_leading(false);
+    insists(first, &["ops", "undrain"], "node a marked ready");
+}
+
+#[test]
+#[ignore = "needs other programs"]
+fn a_node_with_a_wrong_clock_changes_no_data() {
+    let clock = FakeClock::find();
+    let drill = drill_with_clock(&clock);
     let ill = &drill.cluster.nodes[ILL];
-    FakeClock::remove_shared_memory(ill.pid());
     let mut chats = Vec::new();
     // For a node that is behind, the token is from the future.
     for (hours, side, claim_status) in [(-2, "behind", 401), (2, "ahead of", 503)] {

@@ -38,6 +38,8 @@ fn webhooks_pause_during_a_suspension_and_lose_nothing() {
     assert_eq!(feeds[0]["failure"], "service:old of tenant acme is suspended");
     assert!(feeds[2]["lag_seconds"].is_u64() && feeds[1]["type"] == "webhook", "{feeds}");
     assert!(run(&server, &["ops", "feeds"]).1.contains("acme    service:new  feed"));
+    let (code, status) = run(&server, &["status"]);
+    assert!(code == 1 && status.contains("of suspended callers (2), such as \"a\""), "{status}");
     assert!(paused.iter().all(|webhook| webhook.calls.try_recv().is_err()));
 
     says(&server, &order("resume"), "no caller is suspended");

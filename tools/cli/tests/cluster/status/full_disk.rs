@@ -170,9 +170,11 @@ fn a_token_that_a_full_disk_keeps_stays_valid() {
     // As on a full btrfs, the file can be neither replaced nor overwritten.
     let file = File::open(server.data().join("ops-token")).unwrap();
     ioctl_setflags(&file, ioctl_getflags(&file).unwrap() | IFlags::IMMUTABLE).unwrap();
+    std::fs::remove_file(server.data().join("starts")).unwrap();
     disk.fill_completely();
     server.run();
 
+    assert!(server.log().contains("cannot store the count of crashes"), "{}", server.log());
     assert_eq!(left(&server, "ops-token"), token);
     assert_eq!(run(&server, &["ops", "status"]).0, 0);
 }
