@@ -1,5 +1,5 @@
-//! Overwrites blocks within a chunk: those of deleted sessions, and of sessions that have left the
-//! node.
+//! Overwrites blocks within a chunk: those of deleted sessions, of sessions that have left the
+//! node, and those that were evicted from a full disk.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -51,6 +51,8 @@ fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<Erased> {
     if !parts.is_empty() {
         match file.metadata()?.nlink() {
             1 => overwrite(&file, &parts)?,
+            // These blocks were evicted, and only their space is wanted. A copy would take more.
+            _ if matches!(blocks.file, FileName::Chunk(_)) && !blocks.values.is_empty() => {}
             _ => overwrite_copy(&file, dir, blocks.file, &parts)?,
         }
     }

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! A job fills its file and polls the file's state. It ends with [`FileSet::close`] once sessions
-//! or a checkpoint refer to the file, or else with [`FileSet::discard`].
+//! or a checkpoint refer to the file, or else with [`FileSet::discard`]. Single blocks of a chunk
+//! can become obsolete too, and are then freed in place.
 
 pub(crate) mod chunks;
 pub(crate) mod locks;
@@ -69,8 +70,11 @@ pub(crate) struct FileSet {
     pub(crate) compressed: Option<Vec<Pack>>,
     /// Chunks that no session refers to, each with the moment from which on none does.
     obsolete: Vec<(Barrier, u64)>,
-    /// The file in which the disk is overwriting blocks.
+    /// The same for blocks in chunks that stay.
+    obsolete_blocks: Vec<(Barrier, EraseBlocks)>,
+    /// The file in which the disk is overwriting blocks, and whether those are obsolete ones.
     erasing: Option<FileName>,
+    is_freeing_blocks: bool,
     /// Files of earlier runs that nothing refers to. They stay until this run's first log batch is
     /// durable: until then, a late batch of the previous run may reach the disk and refer to them.
     unnamed: Vec<FileName>,
@@ -167,7 +171,9 @@ impl FileSet {
             merged: None,
             compressed: None,
             obsolete: Vec::new(),
+            obsolete_blocks: Vec::new(),
             erasing: None,
+            is_freeing_blocks: false,
             unnamed,
             space: Space::new(segment_bytes),
             locks: Locks::default(),
@@ -313,8 +319,16 @@ impl FileSet {
         self.obsolete.push((barrier, chunk));
     }
 
+    /// Frees blocks that no session refers to, after a checkpoint without them. If the process ends
+    /// before that, their space returns only with that of their chunk.
+    pub(crate) fn retire_blocks(&mut self, blocks: EraseBlocks) {
+        let barrier = self.request_checkpoint();
+        self.obsolete_blocks.push((barrier, blocks));
+    }
+
+    /// Whether chunks, or parts of some, are about to leave the disk.
     pub(crate) fn has_obsolete_chunks(&self) -> bool {
-        !self.obsolete.is_empty()
+        !self.obsolete.is_empty() || !self.obsolete_blocks.is_empty() || self.is_freeing_blocks
     }
 
     /// The first chunk on the disk from a number on. It may be retired.
@@ -325,19 +339,31 @@ impl FileSet {
 
     fn remove_obsolete(&mut self) {
         for (barrier, chunk) in std::mem::take(&mut self.obsolete) {
-            // A snapshot file names chunks, which must exist as long as it does.
-            let is_earlier =
-                |file: &FileName| matches!(file, FileName::Snapshot(it) if *it < barrier.0);
-            let may_be_named =
-                self.has_snapshot_before(barrier.0) || self.open.keys().any(is_earlier);
-            let is_in_use = may_be_named || self.erasing == Some(FileName::Chunk(chunk));
-            if self.has_passed(barrier) && !is_in_use {
+            if self.has_no_file_before(barrier) && self.erasing != Some(FileName::Chunk(chunk)) {
                 self.remove(FileName::Chunk(chunk));
                 self.damage.chunks.remove(&chunk);
             } else {
                 self.obsolete.push((barrier, chunk));
             }
         }
+
+        self.obsolete_blocks.retain(|(_, blocks)| self.chunks.get(blocks.file.number()).is_some());
+        let is_due = self.obsolete_blocks.last().is_some_and(|it| self.has_no_file_before(it.0));
+        if is_due && let Some((_, blocks)) = self.obsolete_blocks.pop_if(|_| self.erasing.is_none())
+        {
+            self.erase(blocks);
+            self.is_freeing_blocks = true;
+        }
+    }
+
+    /// Whether no checkpoint or snapshot file from before a moment is left. The blocks that such a
+    /// file names must exist as long as it does.
+    fn has_no_file_before(&self, barrier: Barrier) -> bool {
+        let is_earlier =
+            |file: &FileName| matches!(file, FileName::Snapshot(it) if *it < barrier.0);
+        self.has_passed(barrier)
+            && !self.has_snapshot_before(barrier.0)
+            && !self.open.keys().any(is_earlier)
     }
 
     /// Keeps a snapshot file until a checkpoint has the group's state up to an entry.
@@ -398,8 +424,16 @@ impl FileSet {
         self.ops.push(DiskOp::EraseBlocks(blocks));
     }
 
+    /// Whether the disk is busy with obsolete blocks, so that no job can have others overwritten.
+    pub(crate) fn is_freeing_blocks(&self) -> bool {
+        self.is_freeing_blocks
+    }
+
     /// Notes that the disk has overwritten the blocks, or has failed to.
     pub(crate) fn erased(&mut self) {
+        if std::mem::take(&mut self.is_freeing_blocks) {
+            self.space.reserve_mut().note_write();
+        }
         self.erasing = None;
         self.remove_obsolete();
     }

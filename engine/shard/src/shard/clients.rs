@@ -15,6 +15,7 @@ mod receipts;
 mod reconciling;
 pub(crate) mod requests;
 mod summarizing;
+mod watermarks;
 
 /// Requests that wait before they can be handled.
 #[derive(Debug, Default)]

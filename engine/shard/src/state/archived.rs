@@ -97,6 +97,16 @@ impl Session {
         }
     }
 
+    /// Whether it has a watermark of its own objects already. The archiver repeats a whole batch if
+    /// a full disk has refused a part, and the records must not be written again for that.
+    pub(crate) fn repeats(&self, archive: ArchiveId, mark: &PackedMark) -> bool {
+        mark.is_stored
+            && self.progress_in(archive).is_some_and(|progress| {
+                progress.after(mark.point, true) == progress
+                    && self.archived_seq >= progress.packed.seq
+            })
+    }
+
     /// Advances the marks of the layout `packed`.
     pub(crate) fn mark_packed(&mut self, archive: ArchiveId, point: Point, is_stored: bool) {
         if self.is_new_in(archive) {
@@ -152,11 +162,14 @@ impl Machine {
 
     pub(crate) fn mark_packed(&mut self, group: GroupId, command: &MarkPacked) -> Applied {
         let mut last = None;
-        for PackedMark { session, life, point, is_stored } in &command.marks {
+        for mark in &command.marks {
+            let PackedMark { session, life, point, is_stored } = mark;
             let id = session.as_str();
             let has_point = |slot: &Slot| point.seq <= self.sessions.get(*slot).last_seq;
             let Some(slot) = self.find_life(group, id, *life).filter(has_point) else { continue };
-            self.change(id, slot).mark_packed(command.archive, *point, *is_stored);
+            if !self.sessions.get(slot).repeats(command.archive, mark) {
+                self.change(id, slot).mark_packed(command.archive, *point, *is_stored);
+            }
             if *is_stored {
                 self.note_events(id, slot);
             } else {

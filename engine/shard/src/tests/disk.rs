@@ -4,6 +4,7 @@ mod archive_erasure;
 mod compression;
 mod erasure;
 mod eviction;
+mod full_eviction;
 mod idle_eviction;
 mod locks;
 mod log_end;

@@ -32,6 +32,7 @@ pub(super) const SEGMENT_BYTES: u64 = 64 * 1024;
 pub(super) const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// Requests that wait for the archiver. It refuses more.
 const ARCHIVER_QUEUE: usize = 300;
+const SECTOR_BYTES: usize = 512;
 
 /// What survives a crash, and what is on its way.
 #[derive(Debug, Default)]
@@ -52,6 +53,8 @@ pub(super) struct FakeDisk {
     /// Whether the reserve cannot grow, and its size.
     pub(super) full_for_reserve: bool,
     pub(super) reserved: u64,
+    /// The bytes that files and the reserve can take together. Holes and the log take none.
+    pub(super) capacity: Option<u64>,
     /// How many of the next log writes find no room.
     pub(super) log_writes_refused: u64,
     /// Whether only chunks and checkpoints find none.
@@ -126,6 +129,21 @@ impl FakeDisk {
         let mut files =
             self.files.values().chain(self.segments.values()).chain(self.temporary.values());
         files.any(|file| histories::stored_text::find(file, text).is_some())
+    }
+
+    pub(super) fn used_bytes(&self) -> u64 {
+        let files = self.files.values().chain(self.temporary.values());
+        let sectors = files.flat_map(|file| file.chunks(SECTOR_BYTES));
+        let written = sectors.filter(|sector| **sector != [0; SECTOR_BYTES]).count();
+        self.reserved + (written * SECTOR_BYTES) as u64
+    }
+
+    /// Takes the bytes beyond the capacity from the reserve. Returns whether that had enough.
+    fn make_room(&mut self) -> bool {
+        let excess = self.capacity.map_or(0, |capacity| self.used_bytes().saturating_sub(capacity));
+        let has_enough = excess <= self.reserved;
+        self.reserved = self.reserved.saturating_sub(excess);
+        has_enough
     }
 
     /// What a published file holds.
@@ -218,6 +236,7 @@ impl Disk for FakeDisk {
             DiskOp::Reserve { bytes } => {
                 let room = if self.full_for_reserve { self.reserved } else { u64::MAX };
                 self.reserved = bytes.min(room);
+                self.make_room();
                 Completion::Reserved { bytes: self.reserved }
             }
             DiskOp::SegmentRemove { number } => {
@@ -227,11 +246,15 @@ impl Disk for FakeDisk {
             DiskOp::FileWrite { file, offset, buffer } => {
                 let is_checkpoint = matches!(file, FileName::Checkpoint(_));
                 self.checkpoints_tried += u64::from(is_checkpoint && offset == 0);
-                if self.full || self.full_for_files || is_checkpoint && self.full_for_checkpoints {
+                put(self.temporary.entry(file).or_default(), offset, buffer.as_slice());
+                if self.full
+                    || self.full_for_files
+                    || is_checkpoint && self.full_for_checkpoints
+                    || !self.make_room()
+                {
                     self.temporary.remove(&file);
                     Completion::NoSpace { what: NoSpace::File(file) }
                 } else {
-                    put(self.temporary.entry(file).or_default(), offset, buffer.as_slice());
                     Completion::FileWritten { file, buffer }
                 }
             }

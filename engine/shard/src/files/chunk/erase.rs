@@ -9,7 +9,7 @@ use model::ids::SessionId;
 use model::limits::BLOCK_BYTES;
 
 use crate::base::codec::{FRAME_HEAD_BYTES, Take};
-use crate::effect::{EraseBlocks, Erased, FileName, SessionFilter};
+use crate::effect::{EraseBlocks, Erased, SessionFilter};
 use crate::files::chunk::{Damage, TRAILER_BYTES, Trailer, read_directory, read_trailer};
 use crate::state::session::BLOCK_FRAME_BYTES_MAX;
 
@@ -38,7 +38,7 @@ pub fn blocks_of<E>(
     blocks: &EraseBlocks,
     read: impl Fn(Range<u64>) -> Result<Vec<u8>, E>,
 ) -> Result<Erasable, E> {
-    if let FileName::Table(_) = blocks.file {
+    if !blocks.values.is_empty() {
         return Ok(Erasable { parts: blocks.values.clone(), ..Erasable::default() });
     }
     let is_wanted = |session: &str, offset: u64| {

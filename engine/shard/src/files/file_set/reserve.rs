@@ -1,7 +1,7 @@
 //! The reserve of disk space. Freeing space needs space: a checkpoint must be written before the
 //! log, deleted sessions or evicted events can go. The shard therefore keeps as much allocated as
 //! its next flush may write, and some more. While the disk cannot supply that, the shard refuses
-//! clients' writes. Deletions, the archiver's marks and elections continue.
+//! clients' writes. Deletions, elections and some of the archiver's watermarks continue.
 
 use model::ids::{Duration, Instant, Now};
 
@@ -44,6 +44,10 @@ impl Reserve {
     /// Whether the disk has no room for all of it.
     pub(crate) fn is_short(&self) -> bool {
         self.retry_at.is_some()
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Whether a flush of so many bytes lets the reserve shrink.

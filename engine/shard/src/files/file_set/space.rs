@@ -24,11 +24,23 @@ struct RefusedBatch {
     is_stuck: bool,
 }
 
+/// What the next flush and the running eviction are going to write, beyond the dirty records.
+#[derive(Debug, Default)]
+pub(crate) struct Promised {
+    /// The records of the watermarks that are proposed.
+    pub(crate) watermark_bytes: u64,
+    /// The records of the eviction's sessions, and the events that it copies.
+    pub(crate) eviction_bytes: u64,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Space {
     reserve: Reserve,
     /// The shard's share of the free bytes on the disk, once it is known.
     free_bytes: Option<u64>,
+    /// The reserve's size at that measurement. It has grown at the cost of those bytes since.
+    reserved_beside_free: u64,
+    pub(crate) promised: Promised,
     /// When to retry after the disk had no room for a segment.
     segment_retry_at: Option<Instant>,
     /// The newest segment in which each batch takes room, from the reserve if need be.
@@ -76,6 +88,30 @@ impl Space {
         self.free_bytes.is_none_or(|free| bytes <= free)
     }
 
+    /// The bytes that are left of the free space and the reserve after a flush of so many bytes,
+    /// and after what is promised. Work that needs more would keep every flush from ending.
+    pub(crate) fn spare_bytes(&self, flush_bytes: u64) -> u64 {
+        let mut bytes = self.reserve.bytes();
+        if !self.reserve.is_short() {
+            let free = self.free_bytes.unwrap_or(u64::MAX);
+            bytes = bytes.max(free.saturating_add(self.reserved_beside_free));
+        }
+        let Promised { watermark_bytes, eviction_bytes } = self.promised;
+        bytes.saturating_sub(flush_bytes + watermark_bytes + eviction_bytes)
+    }
+
+    /// Promises more bytes to the running eviction, if they leave a margin for errors of the
+    /// estimates and for the checkpoint itself.
+    pub(crate) fn promise_to_eviction(&mut self, bytes: u64, flush_bytes: u64) -> bool {
+        let all = self.promised.eviction_bytes + bytes;
+        let margin = all.min(self.reserve.room_to_rewrite() / 2) + all / 8;
+        let fits = bytes == 0 || bytes + margin <= self.spare_bytes(flush_bytes);
+        if fits {
+            self.promised.eviction_bytes = all;
+        }
+        fits
+    }
+
     pub(crate) fn free_bytes(&self) -> Option<u64> {
         self.free_bytes
     }
@@ -118,6 +154,7 @@ impl Space {
 
     pub(crate) fn set_free_bytes(&mut self, bytes: u64) {
         self.free_bytes = Some(bytes);
+        self.reserved_beside_free = self.reserve.bytes();
     }
 
     pub(crate) fn set_lacks_snapshot_room(&mut self, lacks_room: bool) {

@@ -13,6 +13,7 @@ use model::request::Attempt;
 use model::run::Appends;
 
 use crate::effect::Ticket;
+use crate::shard::clients::watermarks::Watermarks;
 use crate::shard::disk::space::frees_space;
 use crate::shard::groups::group::Reserved;
 use crate::shard::{GroupSlot, Shard};
@@ -25,6 +26,7 @@ pub(crate) struct Proposals {
     pub(crate) bytes: usize,
     /// Bytes by which they may make sessions grow beside their events.
     pub(crate) growth: u64,
+    pub(super) watermarks: Watermarks,
     encoder: Encoder,
 }
 
@@ -86,6 +88,9 @@ impl Shard {
         // A deletion frees room, so it needs none but a few bytes of the log.
         let frees = matches!(command, Command::Delete(_)) && self.proposals.has_place();
         if !(frees || self.admits(slot, &command, bytes)) || self.is_discarding(slot) {
+            return self.refuse(ticket, Code::EventStoreBackpressure);
+        }
+        if command.marks_archived() && !self.admit_watermarks(slot, &mut command, now) {
             return self.refuse(ticket, Code::EventStoreBackpressure);
         }
         if let Command::Delete(delete) = &mut command

@@ -75,6 +75,10 @@ impl Shard {
             Completion::ArchiveCompared { number, outcome } => {
                 self.turn.notices.push_back(Notice::Compared(number, outcome));
             }
+            // A failure only leaves their space taken.
+            Completion::BlocksErased { .. } if self.files.is_freeing_blocks() => {
+                self.files.erased();
+            }
             Completion::BlocksErased { file, erased } => {
                 self.turn.notices.push_back(Notice::BlocksErased(file, erased));
             }

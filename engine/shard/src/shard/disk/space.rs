@@ -61,6 +61,7 @@ impl Shard {
 
     /// Keeps the reserve at the size that the next flush needs.
     pub(crate) fn adjust_reserve(&mut self, now: Now) {
+        self.count_watermarks();
         // The room that a refused batch waits for must not return to the reserve.
         if self.files.space.lacks_batch_room() {
             return;

@@ -11,6 +11,9 @@
 //!
 //! A crash before that leaves the old chunks, and perhaps a new one that no checkpoint names.
 //!
+//! A full disk has no room for all that stays in a large chunk, nor for the records of all its
+//! sessions. An eviction then works in place: it takes some blocks, and leaves holes for them.
+//!
 //! Large chunks are never merged, so a session's record grows by one extent for each chunk with its
 //! events. A chunk stays while it has the blocks of a damaged record. Compaction also replaces a
 //! chunk in which an erasure has failed, and repairs its blocks on the way.
@@ -49,6 +52,10 @@ use crate::tables::cache::PageCache;
 use crate::wal::Wal;
 
 const PAUSE: Duration = EVICTION_PAUSE;
+/// The same on a full disk, where watermarks wait for each eviction.
+const FULL_PAUSE: Duration = Duration::from_secs(1);
+/// The pause between two surveys, for each session that they read.
+const PAUSE_PER_SESSION: Duration = Duration::from_micros(64);
 /// How long a chunk stays for a damaged record, while the tables have damage, until the next check.
 const RECHECK_INTERVAL: Duration = PAUSE.saturating_mul(60);
 /// The average pace of rewrites that free few bytes: of chunks of which little can leave, and of
@@ -169,6 +176,9 @@ impl Compaction {
                         parts.facts.eviction_records +=
                             std::mem::take(&mut self.surveyed) + sweep.records;
                     }
+                    if sweep.is_fruitless() {
+                        self.backoff_until = now.monotonic + survey_pause(parts);
+                    }
                     let merges = matches!(sweep.reason, Reason::Merge);
                     Break(Stage::Check(Check::new(std::mem::take(&mut sweep.chunks), merges)))
                 }
@@ -230,6 +240,7 @@ impl Compaction {
 
     fn enter(&mut self, parts: &mut Parts, stage: Stage) -> Next {
         parts.files.locks.set(&mut self.lock, Lock::Chunks, !matches!(stage, Stage::Idle));
+        parts.files.space.promised.eviction_bytes = 0;
         self.stage = stage;
         Next::Again
     }
@@ -344,7 +355,8 @@ impl Compaction {
         }
         if !choice.chunks.is_empty() {
             self.shares.forget(&choice.chunks);
-            let reason = Reason::Evict(Rule { idle_min: choice.idle_min, ..rule });
+            let Choice { idle_min, is_in_place, .. } = choice;
+            let reason = Reason::Evict(Rule { idle_min, is_in_place, ..rule });
             return Stage::Sweep(Sweep::of_chunks(parts, reason, choice.chunks));
         }
         self.shares = Shares::default();
@@ -382,7 +394,11 @@ fn rewrite_time(bytes: u64) -> Duration {
 /// The time between two surveys of a chunk that has little to evict. Surveys of all chunks then
 /// take about a sixth of the time.
 fn survey_pause(parts: &Parts) -> Duration {
-    PAUSE.max(Duration::from_micros(64) * parts.machine.residency.unloaded)
+    let pause = PAUSE.max(PAUSE_PER_SESSION * parts.machine.residency.unloaded);
+    if !parts.files.space.no_space_to_write() {
+        return pause;
+    }
+    pause.min(FULL_PAUSE.max(PAUSE_PER_SESSION * parts.machine.session_count()))
 }
 
 /// Whether the disk has room for the log's next segments, and for the checkpoint after which the

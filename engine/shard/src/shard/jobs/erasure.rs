@@ -464,7 +464,8 @@ impl Pass {
         // A full log may need the space that this pass frees. A deletion that it lacks is durable
         // on a quorum of other nodes.
         let is_logged = self.batch <= parts.wal.durable_batch() || parts.files.space.is_log_full();
-        if !is_logged || parts.files.has_open_before(self.files) {
+        if !is_logged || parts.files.has_open_before(self.files) || parts.files.is_freeing_blocks()
+        {
             return Next::Idle;
         }
         // On a full disk, the checkpoint that lets retired chunks go may need their room.

@@ -148,6 +148,21 @@ impl Machine {
         bytes + changes.dirty() as u64 * RECORD_OVERHEAD_BYTES
     }
 
+    /// About the most that the running flush and the next one write.
+    pub(crate) fn flush_bytes(&self) -> u64 {
+        let flushing = self.residency.changes.flushing_record_bytes();
+        self.hot_bytes.held + self.dirty_record_bytes() + flushing
+    }
+
+    /// What a change of a session adds to that.
+    pub(crate) fn rewrite_bytes(&self, slot: Slot) -> u64 {
+        let session = self.sessions.get(slot);
+        if session.dirty_until > self.residency.changes.flushes {
+            return 0;
+        }
+        session.counted_bytes + context_bytes(session) + RECORD_OVERHEAD_BYTES
+    }
+
     /// Whether a record that the tables may have has changed since.
     pub(crate) fn is_touched(&self, id: &SessionId) -> bool {
         self.residency.changes.has_touched(&keys::record(self.splits.placement, id.as_str()))

@@ -22,6 +22,8 @@ pub(super) struct Share {
     pub(super) bytes: u64,
     /// The bytes that could leave, by the idle class of their sessions.
     pub(super) leaving: BTreeMap<u32, u64>,
+    /// What an eviction in place would free. It is counted only on a full disk.
+    pub(super) hole_bytes: u64,
 }
 
 impl Share {
@@ -46,6 +48,28 @@ pub(super) struct Choice {
     pub(super) is_wasteful: bool,
     /// Whether a further chunk is not needed, or would be too much for one sweep.
     pub(super) is_full: bool,
+    /// See [`Rule::is_in_place`](super::rule::Rule::is_in_place).
+    pub(super) is_in_place: bool,
+}
+
+/// Chunks in which holes free the `wanted` bytes, the largest holes first.
+pub(super) fn choose_in_place<'a>(
+    shares: impl Iterator<Item = (u64, &'a Share)>,
+    wanted: u64,
+) -> Choice {
+    let mut chunks: Vec<(u64, &Share)> = shares.filter(|(_, share)| share.hole_bytes > 0).collect();
+    chunks.sort_by_key(|(_, share)| Reverse(share.hole_bytes));
+    let mut choice = Choice { idle_min: RECENT, is_in_place: true, ..Choice::default() };
+    let (mut free, mut blocks) = (0, 0);
+    for (chunk, share) in chunks {
+        blocks += share.blocks;
+        if free > 0 && (free >= wanted || blocks > SWEPT_BLOCKS_MAX) {
+            break;
+        }
+        choice.chunks.insert(chunk);
+        free += share.hole_bytes;
+    }
+    choice
 }
 
 /// Chunks that free the `wanted` bytes. The events that stay have at most `room` bytes.

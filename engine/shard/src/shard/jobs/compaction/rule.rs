@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use model::archived::whole_objects;
 use model::ids::{Duration, Micros, Now, Seq};
-use model::limits::IN_USE_KEPT_EVENTS;
+use model::limits::{BLOCK_BYTES, IN_USE_KEPT_EVENTS};
 
 use crate::effect::EvictionOrder;
 use crate::shard::Options;
@@ -42,6 +42,9 @@ pub(super) struct Rule {
     pub(super) in_use_period: Duration,
     /// Sessions of a lower [class](idle_class) stay.
     pub(super) idle_min: u32,
+    /// Whether it takes only the blocks that [leave holes](Evictable::hole_bytes), and spares the
+    /// copy of all others.
+    pub(super) is_in_place: bool,
 }
 
 /// Which events of a session may leave.
@@ -62,7 +65,7 @@ pub(super) struct Evictable {
 impl Rule {
     pub(super) fn new(options: &Options, order: EvictionOrder, now: Now) -> Rule {
         let (kept, in_use_period) = (options.kept_events, options.in_use_period);
-        Rule { order, kept, now: now.wall, in_use_period, idle_min: RECENT }
+        Rule { order, kept, now: now.wall, in_use_period, idle_min: RECENT, is_in_place: false }
     }
 }
 
@@ -85,6 +88,14 @@ fn before_newest_blocks(session: &Session, last: Seq) -> Seq {
     oldest.map_or(Seq(0), |extent| Seq(extent.first.0 - 1))
 }
 
+/// About the bytes that the events up to `last` take in a block.
+pub(super) fn bytes_up_to(session: &Session, place: usize, last: Seq) -> u64 {
+    let extent = &session.extents[place];
+    let events = session.end_of(place).0 - extent.first.0;
+    let taken = (last.0 + 1).saturating_sub(extent.first.0).min(events);
+    u64::from(extent.bytes) * taken / events.max(1)
+}
+
 impl Evictable {
     /// Counts only the forks that are in memory.
     pub(super) fn new(
@@ -93,7 +104,7 @@ impl Evictable {
         rule: Rule,
         mismatched: &Mismatched,
     ) -> Evictable {
-        let Rule { order, kept, now, in_use_period, idle_min } = rule;
+        let Rule { order, kept, now, in_use_period, idle_min, .. } = rule;
         let is_trusted = mismatched.is_empty() || !mismatched.contains(&machine.life_of(slot));
         let session = machine.sessions.get(slot);
         let before = |session: &Session, kept| Seq(session.last_seq.0.saturating_sub(kept));
@@ -139,5 +150,19 @@ impl Evictable {
     /// The last event of a block that may leave. It is before the block if none may.
     pub(super) fn of(self, extent: &Extent) -> Seq {
         if extent.first <= self.after { Seq(0) } else { self.last }
+    }
+
+    /// What the eviction of a block frees if its chunk stays. A hole has whole blocks of the disk.
+    pub(super) fn hole_bytes(self, session: &Session, place: usize) -> u64 {
+        let extent = &session.extents[place];
+        let last = if extent.archive().is_none() { self.of(extent) } else { Seq(0) };
+        bytes_up_to(session, place, last).saturating_sub(BLOCK_BYTES as u64)
+    }
+
+    /// Whether the holes of a session's blocks free more than a new copy of its record takes.
+    pub(super) fn gains_by_holes(self, machine: &Machine, slot: Slot) -> bool {
+        let session = machine.sessions.get(slot);
+        let holes = (0..session.extents.len()).map(|place| self.hole_bytes(session, place));
+        holes.sum::<u64>() > machine.rewrite_bytes(slot)
     }
 }

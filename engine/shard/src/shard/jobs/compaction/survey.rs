@@ -15,8 +15,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use model::ids::{ArchiveId, Instant, Now, Seq};
 use model::intent::is_reserved;
 
-use super::choice::{Choice, Share, choose};
-use super::rule::{Evictable, Mismatched, RECENT, Rule};
+use super::choice::{Choice, Share, choose, choose_in_place};
+use super::rule::{Evictable, Mismatched, RECENT, Rule, bytes_up_to};
 use super::visit::Visit;
 use super::{Next, Parts, survey_pause};
 use crate::effect::ChunkBytes;
@@ -75,10 +75,15 @@ impl Shares {
         self.by_chunk.retain(|chunk, _| !chunks.contains(chunk));
     }
 
-    /// On a full disk, chunks come first whose remaining events fit into the room that is left.
+    /// On a full disk, an eviction in place comes first. Then come the chunks whose remaining
+    /// events fit into the room that is left.
     fn choose(&self, parts: &Parts, wanted: u64) -> Choice {
         let shares = || self.by_chunk.iter().map(|(chunk, it)| (*chunk, &it.share));
         let space = &parts.files.space;
+        let in_place = space.no_space().then(|| choose_in_place(shares(), wanted));
+        if let Some(choice) = in_place.filter(|choice| !choice.chunks.is_empty()) {
+            return choice;
+        }
         let (step, free) = (space.reserve().room_to_rewrite(), space.free_bytes().unwrap_or(0));
         // Twice that room still leaves enough for a small flush.
         let rooms = [step, 2 * step].into_iter().filter(|_| space.no_space());
@@ -223,14 +228,15 @@ impl Survey {
         // The server's own sessions are never archived, and count as its state.
         let is_own = is_reserved(machine.sessions.id(slot).as_str());
         let (mut is_counted, has_damaged_fork) = (is_own, machine.lacks_forks(slot));
+        let has_holes = parts.files.space.no_space()
+            && !has_damaged_fork
+            && evictable.gains_by_holes(machine, slot);
         for (place, extent) in session.extents.iter().enumerate() {
             let Some(Surveyed { share, held, .. }) = self.batch.get_mut(&extent.chunk) else {
                 continue;
             };
-            let (all, events) = (u64::from(extent.bytes), session.end_of(place).0 - extent.first.0);
-            let up_to = |last: Seq| {
-                all * (last.0 + 1).saturating_sub(extent.first.0).min(events) / events.max(1)
-            };
+            let all = u64::from(extent.bytes);
+            let up_to = |last: Seq| bytes_up_to(session, place, last);
             share.blocks += 1;
             share.bytes += all;
             held.sessions += u64::from(!std::mem::replace(&mut is_counted, true));
@@ -244,6 +250,9 @@ impl Survey {
                 if 0 < bytes {
                     *share.leaving.entry(class).or_default() += bytes;
                 }
+            }
+            if has_holes {
+                share.hole_bytes += evictable.hole_bytes(session, place);
             }
             held.evictable += leaving;
             if !is_own {

@@ -7,8 +7,12 @@
 //!
 //! Once the new chunk is durable, the sessions get the new extents, while no job has copies of the
 //! old ones.
+//!
+//! An eviction takes only as many blocks as the disk has room for, with their sessions' records. If
+//! it leaves some, their chunks stay, and the blocks that it has taken are freed in place.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use model::api::Event;
 use model::archived::Point;
@@ -17,11 +21,11 @@ use model::ids::{ArchiveId, Duration, Instant, Now, Seq};
 use model::limits::{EVICTION_BLOCKS_MAX, PACK_EVENTS_MAX, READS_IN_FLIGHT_MAX};
 use model::packed::Block;
 
-use super::rule::{Evictable, Mismatched};
+use super::rule::{Evictable, Mismatched, bytes_up_to};
 use super::visit::Visit;
 use super::{Next, Parts, Reason, has_room_to_rewrite};
 use crate::base::sort_key::SortKey;
-use crate::effect::{ArchiveCompare, Compared, DiskOp};
+use crate::effect::{ArchiveCompare, Compared, DiskOp, EraseBlocks, FileName};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
 use crate::files::chunk_writer::ChunkWriter;
@@ -62,6 +66,10 @@ pub(super) struct Sweep {
     writer: ChunkWriter,
     /// By the key of their session's record, and in seq order.
     moves: BTreeMap<SortKey, Vec<Move>>,
+    /// Whether it has passed over a block, so that a chunk stays.
+    is_partial: bool,
+    /// The former places of the blocks that it has moved in that case, by chunk.
+    vacated: BTreeMap<u64, Vec<Range<u64>>>,
     step: Step,
 }
 
@@ -138,6 +146,8 @@ impl Sweep {
             evicted_bytes: 0,
             writer: ChunkWriter::create(parts.files, number, Origin::Local),
             moves: BTreeMap::new(),
+            is_partial: false,
+            vacated: BTreeMap::new(),
             step: Step::Moving,
         })
     }
@@ -160,6 +170,11 @@ impl Sweep {
             self.waiting = VecDeque::new();
             self.visit = Visit::default();
         }
+    }
+
+    /// Whether it has passed over blocks, and has evicted nothing.
+    pub(super) fn is_fruitless(&self) -> bool {
+        self.is_partial && self.evicted_bytes == 0
     }
 
     fn archive(&self) -> Option<ArchiveId> {
@@ -209,6 +224,11 @@ impl Sweep {
                 } else {
                     parts.files.close(file);
                 }
+                for (chunk, mut places) in std::mem::take(&mut self.vacated) {
+                    places.sort_unstable_by_key(|place| place.start);
+                    let (file, placement) = (FileName::Chunk(chunk), parts.options.placement);
+                    parts.files.retire_blocks(EraseBlocks::of_table(file, places, placement));
+                }
                 return Progress::Complete;
             }
             Step::Placing => self.place_blocks(parts),
@@ -241,8 +261,9 @@ impl Sweep {
         next
     }
 
-    fn add(&mut self, parts: &Parts, slot: Slot, mismatched: &Mismatched) {
-        let (machine, session) = (&parts.machine, parts.machine.sessions.get(slot));
+    fn add(&mut self, parts: &mut Parts, slot: Slot, mismatched: &Mismatched) {
+        let machine = &*parts.machine;
+        let session = machine.sessions.get(slot);
         self.records += 1;
         let evictable = match self.reason {
             // A fork that cannot be read may be in use.
@@ -251,17 +272,32 @@ impl Sweep {
             }
             _ => Evictable::default(),
         };
-        for (place, extent) in session.extents.iter().enumerate() {
-            if self.chunks.contains(&extent.chunk) {
-                self.waiting.push_back(OldBlock {
-                    owner: session.numbered_life(machine.sessions.id(slot).clone()),
-                    stored: self.archive().and_then(|archive| session.stored_in(archive)),
-                    extent: *extent,
-                    last: Seq(session.end_of(place).0 - 1),
-                    evictable: evictable.of(extent),
-                    events: None,
-                });
+        let is_in_place = matches!(self.reason, Reason::Evict(rule) if rule.is_in_place);
+        let has_holes = is_in_place && evictable.gains_by_holes(machine, slot);
+        let mut record_bytes = machine.rewrite_bytes(slot);
+        let extents = session.extents.iter().enumerate();
+        for (place, extent) in extents.filter(|(_, it)| self.chunks.contains(&it.chunk)) {
+            if matches!(self.reason, Reason::Evict(_)) {
+                let leaving = bytes_up_to(session, place, evictable.of(extent));
+                let bytes = record_bytes + u64::from(extent.bytes) - leaving;
+                let is_wanted =
+                    !is_in_place || (has_holes && evictable.hole_bytes(session, place) > 0);
+                if !(is_wanted
+                    && parts.files.space.promise_to_eviction(bytes, machine.flush_bytes()))
+                {
+                    self.is_partial = true;
+                    continue;
+                }
+                record_bytes = 0;
             }
+            self.waiting.push_back(OldBlock {
+                owner: session.numbered_life(machine.sessions.id(slot).clone()),
+                stored: self.archive().and_then(|archive| session.stored_in(archive)),
+                extent: *extent,
+                last: Seq(session.end_of(place).0 - 1),
+                evictable: evictable.of(extent),
+                events: None,
+            });
         }
     }
 
@@ -413,11 +449,25 @@ impl Sweep {
             // record keeps its extents, and its chunks stay.
             if let Some(slot) = machine.sessions.resident(id.as_str()) {
                 let extents = after_moves(&machine.sessions.get(slot).extents, &moves);
+                if self.is_partial {
+                    self.note_vacated(&moves, &extents);
+                }
                 machine.replace_extents(id.as_str(), slot, extents);
             }
         }
         parts.files.note_moves();
         Next::Again
+    }
+
+    /// Records the places of moved blocks that a session's new extents no longer name.
+    fn note_vacated(&mut self, moves: &[Move], extents: &[Extent]) {
+        for old in moves.iter().flat_map(|it| &it.before) {
+            let found = extents.binary_search_by_key(&old.first, |extent| extent.first);
+            if !found.is_ok_and(|place| extents[place] == *old) {
+                let place = old.offset..old.offset + u64::from(old.bytes);
+                self.vacated.entry(old.chunk).or_default().push(place);
+            }
+        }
     }
 }
 

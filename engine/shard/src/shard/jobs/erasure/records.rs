@@ -66,7 +66,7 @@ impl Pass {
             return Next::Again;
         }
         let RecordErasure { keys, ranges, values, .. } = &mut self.records;
-        if parts.files.locks.is_rewriting_tables() {
+        if parts.files.locks.is_rewriting_tables() || parts.files.is_freeing_blocks() {
             return Next::Idle;
         }
         while ranges.len() < RANGES_PER_TURN
