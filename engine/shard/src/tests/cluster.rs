@@ -9,6 +9,7 @@ mod clocks;
 mod doubling;
 mod early_changes;
 mod erasure;
+mod expiry;
 mod healing;
 mod large_snapshots;
 mod leadership;

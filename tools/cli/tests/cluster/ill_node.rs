@@ -415,3 +415,47 @@ fn a_node_with_a_wrong_clock_changes_no_data() {
     let times: Vec<String> = chats.iter().map(|chat| row(chat)["created_at"].to_string()).collect();
     assert!(times.is_sorted(), "{times:?}");
 }
+
+#[test]
+#[ignore = "needs other programs"]
+fn a_fast_clock_at_a_start_of_two_nodes_ends_no_chat() {
+    let clock = FakeClock::find();
+    let mut drill = Drill::start(|cluster| {
+        for (name, value) in clock.variables() {
+            cluster.nodes[ILL].add_environment(&[(name, &value)]);
+        }
+    });
+    FakeClock::remove_shared_memory(drill.cluster.nodes[ILL].pid());
+    let settings = json!({"ttl_seconds": HOUR_SECONDS});
+    let chats = drill.chats(&settings);
+    chats.iter().for_each(|chat| drill.append(chat, 1, "kept"));
+    // A backend opens a chat by creating it unless it exists.
+    let check_chats = |drill: &Drill| {
+        for chat in &chats {
+            let body = json!({"id": chat, "ttl_seconds": HOUR_SECONDS});
+            drill.call(0, Request::post("/v1/sessions").json(&body)).expect(409);
+            let row = drill.call(0, Request::get(&format!("/v1/sessions/{chat}"))).expect(200);
+            assert_eq!(row["last_seq"], 1, "{row}");
+        }
+    };
+
+    (0..3).for_each(|node| drill.cluster.kill(node));
+    clock.set_offset(2 * HOUR_SECONDS);
+    drill.cluster.spawn(0);
+    drill.cluster.spawn(ILL);
+    until("two nodes serve", || {
+        [0, ILL].iter().all(|node| {
+            let response =
+                drill.cluster.nodes[*node].api().try_call(&Request::get("/health/ready"));
+            response.is_ok_and(|it| it.status == 200)
+        })
+    });
+    FakeClock::remove_shared_memory(drill.cluster.nodes[ILL].pid());
+    drill.await_leading(true);
+    check_chats(&drill);
+
+    drill.cluster.spawn(1);
+    clock.set_offset(0);
+    drill.cluster.await_ready();
+    check_chats(&drill);
+}

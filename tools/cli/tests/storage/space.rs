@@ -21,7 +21,7 @@ use crate::harness::operator::{ask, open};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, alone};
 use crate::harness::session::Api;
-use crate::harness::wait::{throughout, until};
+use crate::harness::wait::{holds_within, throughout, until};
 
 const MIB: u64 = 1024 * 1024;
 const ONE_SHARD: (&str, &str) = ("STARCITE_SHARDS", "1");
@@ -231,6 +231,55 @@ fn an_archive_frees_a_disk_that_another_program_has_filled() {
     until("events leave the disk", evicted);
     until("appends are taken again", || chats.append(&server.api(), 0));
     chats.check_first(&server.api());
+    drop(server);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn an_archive_frees_a_disk_whose_records_exceed_the_reserve() {
+    check_recovery_with_large_records("v1");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_packed_archive_frees_a_disk_whose_records_exceed_the_reserve() {
+    check_recovery_with_large_records("packed");
+}
+
+fn check_recovery_with_large_records(layout: &str) {
+    let (mut server, disk) = server_on_small_disk(400 * MIB);
+    server.run();
+    await_spare_segment(&server);
+    let api = server.api();
+    let text = |chat: u64, n: u64| json!({"text": noise(1_000 * chat + n, 2_000)});
+    for chat in 0..100 {
+        let metadata = json!({"prompt": [noise(chat, 150_000)]});
+        let id = format!("chat-{chat}");
+        api.post("/v1/sessions", &json!({"id": id, "metadata": metadata})).expect(201);
+        let events: Vec<_> =
+            (0..300).map(|n| json!({"type": "t", "payload": text(chat, n)})).collect();
+        api.append(&id, &json!({"events": events})).expect(201);
+    }
+    // Its few events never leave the disk.
+    let mut fillers = Chats::create(&api);
+    disk.fill(0);
+    while holds_within(Duration::from_secs(3), || fillers.append(&api, 0)) {}
+
+    server.kill();
+    let archive = Directory::new();
+    server.add_environment(&borrowed(&local(&archive)));
+    server.replace_environment("STARCITE_ARCHIVE_LAYOUT", layout);
+    server.run();
+    let api = server.api();
+    // These take more than the reserve could give.
+    for _ in 0..25 {
+        until("appends are taken again", || fillers.append(&api, 1));
+    }
+    for chat in (0..100).step_by(9) {
+        let payloads =
+            api.events(&format!("chat-{chat}")).into_iter().map(|mut it| it["payload"].take());
+        assert!(payloads.eq((0..300).map(|n| text(chat, n))), "chat {chat}");
+    }
     drop(server);
 }
 

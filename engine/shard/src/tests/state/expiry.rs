@@ -5,7 +5,7 @@ use model::command::legacy::{CreateExpiring, PatchExpiry};
 use model::command::{Command, Create, Patch, Principal, TitleChange};
 use model::error::Code;
 use model::expiry::Expiry;
-use model::ids::{Duration, Micros};
+use model::ids::Micros;
 use model::request::Query;
 
 use crate::tests::world::{World, append, creation, id};
@@ -84,13 +84,25 @@ fn a_session_comes_back_if_the_clock_was_wrong() {
     assert!(!is_there(&mut world));
     world.now.wall = right;
     world.pass(SECOND);
-    assert!(!is_there(&mut world), "the leader looks again in an hour");
-    world.now.monotonic = world.now.monotonic + Duration::from_micros(60 * 60 * SECOND);
-    world.pass(SECOND);
     assert!(is_there(&mut world));
     // It still expires when its time comes.
     world.pass(10 * SECOND);
     assert!(!is_there(&mut world));
+}
+
+#[test]
+fn an_id_is_not_reused_right_after_the_correction_of_a_clock() {
+    let mut world = World::new(1, 1 << 20);
+    let right = world.now.wall;
+    world.answer(create(Expiry::After(10)));
+    world.append(append("s", None, "kept")).unwrap();
+    world.now.wall.0 += 1_000_000 * SECOND;
+    world.pass(SECOND);
+    assert!(!is_there(&mut world));
+
+    world.now.wall = right;
+    assert!(matches!(world.create("s"), Reply::Refused(it) if it.code == Code::SessionExists));
+    assert_eq!(world.append(append("s", None, "more")).map(|it| it.seq.0), Ok(2));
 }
 
 #[test]

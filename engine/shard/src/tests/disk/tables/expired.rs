@@ -82,7 +82,19 @@ fn a_chat_that_a_wrong_clock_has_ended_returns_from_disk() {
     world.pass(SECOND);
     let mut world = world.restart_from_checkpoint().unloading();
     (0..8).for_each(|_| world.pass(SECOND));
-    assert_eq!(world.page("early"), refused(Code::SessionNotFound));
-    (0..8).for_each(|_| world.pass(world.options.expired_retention.as_micros() / 4));
     assert!(matches!(world.page("early"), Reply::Events { .. }));
+}
+
+#[test]
+fn chats_return_from_disk_once_the_clock_is_set_back() {
+    let mut world = after_expiry();
+    (0..100).for_each(|_| world.pass(SECOND / 4));
+    world.rest();
+    assert!(world.shard.gauges().sessions_resident < CHATS as u64 / 2);
+
+    world.now.wall.0 -= 10_000 * SECOND;
+    (0..200).for_each(|_| world.pass(SECOND / 4));
+    for name in (0..CHATS).map(chat) {
+        assert!(matches!(world.page(&name), Reply::Events { .. }), "{name}");
+    }
 }
