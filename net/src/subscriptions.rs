@@ -43,6 +43,7 @@ use crate::streams::offset::Offsets;
 
 pub(crate) use driver::drive;
 pub(crate) use inventory::list_all;
+pub use store::is_subscription;
 
 /// Characters that a segment of a path has as they are.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

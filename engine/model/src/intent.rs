@@ -420,16 +420,22 @@ pub fn create() -> Create {
 /// command without that condition changes nothing when it is repeated, so retries need not be
 /// recognized.
 pub fn append(word: &OperatorCommand, expected: Option<Seq>) -> Append {
-    let (kind, payload) = (json!(word.name()), word.payload());
+    let event = own_event(session(), word.name(), &word.payload().to_string());
+    Append { expected_seq: expected.map(|seq| seq.0), ..event }
+}
+
+/// An event of the server itself for one of its private sessions. `payload` is a JSON object.
+pub fn own_event(session: SessionId, kind: &str, payload: &str) -> Append {
+    let kind = json!(kind);
     let fragment = format!(
         "\"type\":{kind},\"payload\":{payload},\"actor\":\"service:service\",\
          \"tenant_id\":\"service\",\"metadata\":{{}},\"refs\":{{}},\"idempotency_key\":null"
     );
     Append {
-        session: session(),
+        session,
         fragment: fragment.into(),
         dedupe: Dedupe::Nothing,
-        expected_seq: expected.map(|seq| seq.0),
+        expected_seq: None,
         fingerprint: [0; 16],
         at: 0,
     }

@@ -2,6 +2,7 @@
 //! compared, so an import can be repeated.
 
 mod attach;
+pub(super) mod journal;
 mod position;
 mod restore;
 pub(super) mod routes;

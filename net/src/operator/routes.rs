@@ -22,7 +22,7 @@ use sessions::openapi::Details;
 use sessions::{Route, Shared, audit, input, render, session};
 
 use crate::operator::health::{detail, live, ready};
-use crate::operator::import::routes as import;
+use crate::operator::import::{journal, routes as import};
 use crate::operator::{
     self, Operator, OpsClient, callers, commands, erasures, members, pages, tenants,
 };
@@ -61,6 +61,11 @@ sessions::routes! {
         "Give up a damaged record, so that its session can be restored";
     ImportRestrictions POST "/ops/import/restrictions" Operator OpsImport
         "Import revocations and suspensions";
+    Journal GET "/ops/import/journal" Operator OpsImport "Read the journal of a restore";
+    AppendToJournal POST "/ops/import/journal/append" Operator OpsImport
+        "Append to the journal of a restore";
+    EraseJournal POST "/ops/import/journal/erase" Operator OpsImport
+        "Erase the journal of a restore";
     DeleteAny POST "/ops/delete/{id}" Operator SessionDelete "Delete a session of any tenant";
     RedactAny POST "/ops/redact/{id}" Operator SessionRedact "Redact events of any session";
     Callers GET "/ops/callers" Operator OpsStatus "List the node's heaviest callers";
@@ -220,6 +225,9 @@ async fn handle(ops: OpsClient<'_>, route: &Route<Operation>, request: Request) 
         Operation::Import => import::part(ops, request).await?,
         Operation::ImportBatch => import::batch(ops, request).await?,
         Operation::ImportPositions => import::positions(ops, request).await?,
+        Operation::Journal => journal::read(ops, &request).await?,
+        Operation::AppendToJournal => journal::append(ops, request).await?,
+        Operation::EraseJournal => journal::erase(ops, &request).await?,
         Operation::DeleteAny => erasures::delete(ops, route.session()?, &request).await?,
         Operation::RedactAny => erasures::redact(ops, route.session()?, &request).await?,
         Operation::ImportMarks => import::marks(operator).await?,

@@ -81,6 +81,10 @@ pub(super) fn session(id: &str) -> SessionId {
     SessionId::new(name).expect("it has a beginning")
 }
 
+pub fn is_subscription(session: &SessionId) -> bool {
+    id_of(session).is_some()
+}
+
 /// The subscription that a session holds.
 pub(super) fn id_of(session: &SessionId) -> Option<&str> {
     session.as_str().strip_prefix(SUBSCRIPTION_STATE)?.strip_prefix(FOLDER)

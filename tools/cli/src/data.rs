@@ -9,4 +9,5 @@ pub(crate) mod import;
 pub(crate) mod inspect;
 mod losses;
 pub(crate) mod repeat;
+pub(crate) mod restore;
 mod shortfall;

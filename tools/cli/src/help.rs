@@ -6,7 +6,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Run a server", &["demo", "dev", "init", "serve", "doctor"]),
     ("Use sessions", &["create", "append", "run", "tail", "list", "delete", "redact"]),
     ("Operate a cluster", &["status", "token", "ops", "rpc"]),
-    ("Back up and restore", &["backup", "export", "import", "archive", "inspect"]),
+    ("Back up and restore", &["backup", "restore", "export", "import", "archive", "inspect"]),
     ("Erase again after a restore", &["deletions", "redactions", "repeat"]),
     ("Set up a shell", &["completions", "manual"]),
 ];
@@ -43,6 +43,9 @@ token --tenant acme --name backend --expires-in 1year
 ops drain
 ops members wait 30min
 backup --keep 1 /var/lib/starcite-backup
+restore
+restore /var/lib/starcite.before --more
+restore /mnt/backups/monday --deletions deleted.jsonl
 export /var/lib/starcite.before
 import sessions.jsonl
 archive cat --since 2026-01-31T00:00:00Z --types message

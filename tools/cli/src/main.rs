@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! launch     init, serve, dev, demo, doctor; the server itself is the crate `server`
-//! data       inspect, backup, export, import, archive, deletions, redactions, repeat
+//! data       inspect, backup, restore, export, import, archive, deletions, redactions, repeat
 //! operate    ops, rpc, status, token
 //! client     create, append, run, tail, list, delete, redact
 //! settings   a server's variables and flags
@@ -32,7 +32,7 @@ use runtime::allocator::Allocator;
 use crate::base::failure::Failure;
 use crate::base::{arguments, output};
 use crate::client::{delete, list, redact, remote, run, tail};
-use crate::data::{archive, backup, erased, export, import, inspect, repeat};
+use crate::data::{archive, backup, erased, export, import, inspect, repeat, restore};
 use crate::launch::{demo, dev, doctor, init, serve};
 use crate::operate::{ops, status, token};
 use crate::settings::env_flag;
@@ -102,6 +102,12 @@ enum Command {
     Inspect(inspect::Inspect),
     /// Copy a node's data directory as of one moment; the node may be running.
     Backup(backup::Backup),
+    /// Restore a new cluster from backups, old data directories and its archive.
+    ///
+    /// Run it on a node of the running cluster. It takes each session's longest history, applies
+    /// the deletions and redactions of all sources, ends interrupted runs, and admits clients. It
+    /// ends with what came back and what did not. Repeat it after an interruption.
+    Restore(restore::Restore),
     /// Print all data of a stopped node or a backup, as lines of JSON.
     Export(export::Export),
     /// Import the output of `export`, or one chat a line, into a running server or cluster.
@@ -141,6 +147,7 @@ impl Command {
             Command::Rpc(rpc) => rpc.run(),
             Command::Inspect(inspect) => inspect.run(),
             Command::Backup(backup) => backup.run(),
+            Command::Restore(restore) => restore.run(),
             Command::Export(export) => export.run(),
             Command::Import(import) => import.run(),
             Command::Archive(archive) => archive.run(),

@@ -59,6 +59,15 @@ pub struct StoredSession<'a> {
     redacted: &'a Ranges,
 }
 
+#[derive(Debug)]
+pub struct StoredDeletion {
+    pub deletion: Deletion,
+    /// See [`NumberedLife::generation`](model::ending::NumberedLife::generation).
+    pub generation: u64,
+    /// Whether `import --deleted` has brought its session back.
+    pub is_undone: bool,
+}
+
 /// Reads the sessions of some founding groups and their descendants, with the effect of all entries
 /// in the log. That includes entries that this replica cannot know to be committed: no acknowledged
 /// event may be missing. Damaged records cost only their [sessions](StoredSessions::losses).
@@ -246,20 +255,36 @@ impl StoredSessions {
         extents.filter(|(_, extent)| extent.archive().is_none())
     }
 
+    /// The deletions that are in force.
     pub fn deletions(&self) -> impl Iterator<Item = Deletion> {
+        self.all_deletions().filter(|it| !it.is_undone).map(|it| it.deletion)
+    }
+
+    pub fn all_deletions(&self) -> impl Iterator<Item = StoredDeletion> {
         let all = self.machine.deletions.after(None);
         let all =
             all.filter(|((group, id, _), _)| self.is_wanted(*group) && !is_keeper(id.as_str()));
         let Machine { forks, sessions, .. } = &self.machine;
         let begun = forks.leaving.iter().filter(|slot| self.is_wanted(sessions.get(**slot).group));
-        let begun = begun.filter_map(|slot| self.machine.ended(sessions.id(*slot), None));
-        // The record of a deletion stays when `import --deleted` brings its session back.
+        let begun = begun.filter_map(|slot| {
+            let deletion = self.machine.ended(sessions.id(*slot), None)?;
+            let generation = sessions.get(*slot).generation();
+            Some(StoredDeletion { deletion, generation, is_undone: false })
+        });
         let is_back = |deletion: &Deletion| {
             let session = sessions.find(deletion.session.as_str()).map(|slot| sessions.get(slot));
             session
                 .is_some_and(|it| it.role() == Role::Shown && it.created_at == deletion.created_at)
         };
-        all.map(|(key, record)| deletion(key, record)).filter(move |it| !is_back(it)).chain(begun)
+        let recorded = all.map(move |(key, record)| {
+            let deletion = deletion(key, record);
+            StoredDeletion {
+                is_undone: is_back(&deletion),
+                generation: record.generation,
+                deletion,
+            }
+        });
+        recorded.chain(begun)
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct Redact {
 }
 
 /// A line of a list of redactions.
-#[derive(Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Receipt {
     pub(crate) id: String,
     pub(crate) created_at: String,
@@ -59,7 +59,7 @@ pub(crate) struct Receipt {
     kept_by: Vec<String>,
 }
 
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Range {
     pub(crate) from: u64,
     pub(crate) to: u64,

@@ -5,7 +5,7 @@ pub(crate) mod messages;
 mod parts;
 mod period;
 mod repack;
-mod restore;
+pub(crate) mod restore;
 mod takeover;
 mod verify;
 
@@ -93,6 +93,11 @@ pub(crate) struct ArchiveFlags {
 }
 
 impl ArchiveFlags {
+    /// Whether they ask for no archive, whatever the environment says.
+    pub(crate) fn declines(&self) -> bool {
+        self.archive_adapter.as_deref() == Some("none")
+    }
+
     pub(crate) fn settings(self) -> Result<ArchiveSettings, Failure> {
         let mut environment = settings::of_process()?;
         // A flag that names a place overrules the archive of the environment.
@@ -157,7 +162,10 @@ impl Archive {
 
 /// Fails if a path is mistyped or a volume is missing, which would look like an archive without
 /// faults. A server's archive has an id even if it is empty, and the predecessor's has sessions.
-fn require_archive(browser: &Browser, settings: &ArchiveSettings) -> Result<(), Failure> {
+pub(crate) fn require_archive(
+    browser: &Browser,
+    settings: &ArchiveSettings,
+) -> Result<(), Failure> {
     if browser.id().map_err(Failure::failed)?.is_some() {
         return Ok(());
     }

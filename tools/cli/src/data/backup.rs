@@ -1,7 +1,7 @@
 //! `backup`: copies a node's data directory while the node runs.
 
 mod catch_up;
-mod series;
+pub(super) mod series;
 
 use std::path::{Path, PathBuf};
 

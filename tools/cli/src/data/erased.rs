@@ -6,7 +6,7 @@ use clap::Args;
 use model::intent::is_private;
 use node::storage::offline::OfflineDir;
 use serde_json::{Value, json};
-use shard::offline::StoredSessions;
+use shard::offline::{StoredSession, StoredSessions};
 
 use crate::base::failure::Failure;
 use crate::base::output::Lines;
@@ -23,7 +23,7 @@ impl Erased {
     /// Prints a JSON object for each deleted session that the directory remembers.
     pub(crate) fn deletions(self) -> Result<(), Failure> {
         self.list(|sessions, lines| {
-            for deletion in sessions.deletions() {
+            for deletion in sessions.deletions().filter(|it| !is_private(it.session.as_str())) {
                 let line = json!({
                     "id": deletion.session.as_str(),
                     "tenant_id": deletion.creator.tenant_id,
@@ -39,17 +39,7 @@ impl Erased {
     /// Prints a JSON object for each session that has redacted events.
     pub(crate) fn redactions(self) -> Result<(), Failure> {
         self.list(|sessions, lines| {
-            for session in sessions.iter() {
-                if session.redacted().is_empty() || is_private(session.id.as_str()) {
-                    continue;
-                }
-                let ranges = session.redacted().iter();
-                let ranges = ranges.map(|(from, to)| json!({"from": from.0, "to": to.0}));
-                let line = json!({
-                    "id": session.id.as_str(),
-                    "created_at": session.life().created_at.to_string(),
-                    "ranges": Value::from_iter(ranges),
-                });
+            for line in sessions.iter().filter_map(|session| redaction_line(&session)) {
                 lines.line(line.to_string().as_bytes())?;
             }
             Ok(())
@@ -71,4 +61,17 @@ impl Erased {
         losses.note_unassigned();
         losses.finish()
     }
+}
+
+/// `None` for a session without redacted events.
+pub(super) fn redaction_line(session: &StoredSession<'_>) -> Option<Value> {
+    if session.redacted().is_empty() || is_private(session.id.as_str()) {
+        return None;
+    }
+    let ranges = session.redacted().iter().map(|(from, to)| json!({"from": from.0, "to": to.0}));
+    Some(json!({
+        "id": session.id.as_str(),
+        "created_at": session.life().created_at.to_string(),
+        "ranges": Value::from_iter(ranges),
+    }))
 }

@@ -2,6 +2,7 @@
 //! has.
 
 use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -10,6 +11,8 @@ pub(crate) struct Shortfall {
     pub(crate) created_at: Micros,
     /// The session is whole with this event. `None` if no number of events proves that.
     pub(crate) last_seq: Option<Seq>,
+    /// The time of that event, if it is known. The end of a lost run may take its seq.
+    pub(crate) last_at: Option<Micros>,
     pub(crate) why: String,
 }
 
@@ -20,6 +23,16 @@ impl Shortfall {
         last_seq: Option<Seq>,
         why: &str,
     ) -> Self {
-        Shortfall { id: id.as_str().to_owned(), created_at, last_seq, why: why.to_owned() }
+        Shortfall {
+            id: id.as_str().to_owned(),
+            created_at,
+            last_seq,
+            last_at: None,
+            why: why.to_owned(),
+        }
+    }
+
+    pub(crate) fn life(&self) -> Option<Life> {
+        Some(Life { session: SessionId::new(self.id.as_str())?, created_at: self.created_at })
     }
 }

@@ -13,13 +13,12 @@ pub(crate) mod transfer;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use console::Wait;
 use model::error::Fatal;
 
 use crate::base::failure::Failure;
 use crate::base::{duration, output};
 use crate::settings;
-pub(crate) use console::{Console, ConsoleError, Imported, items, note_wait};
+pub(crate) use console::{Console, ConsoleError, Imported, Wait, items, note_wait};
 #[cfg(test)]
 pub(crate) use elixir::inspect;
 #[cfg(test)]

@@ -9,7 +9,7 @@
 mod attach;
 mod cleanup;
 mod copy;
-pub(super) mod ownership;
+pub(crate) mod ownership;
 mod reader;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -156,7 +156,7 @@ impl Restore {
         }
         sent.sum.complete()?;
         if self.all {
-            restoring.clean_up(listed, &[])?;
+            restoring.clean_up(listed)?;
             restoring.await_recheck()?;
         }
         Ok(())
@@ -298,7 +298,7 @@ impl<'a> Restoring<'a> {
     }
 
     /// See [`Restoring::archive_to_attach`]. Only the first call asks the server.
-    pub(crate) fn attached(&self) -> Result<Option<ArchiveId>, Failure> {
+    fn attached(&self) -> Result<Option<ArchiveId>, Failure> {
         let attached = self.attached.get().copied().map_or_else(|| self.archive_to_attach(), Ok)?;
         Ok(*self.attached.get_or_init(|| attached))
     }

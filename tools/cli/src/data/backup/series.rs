@@ -59,7 +59,7 @@ impl Series {
     /// Names the new copy, and removes the oldest of its node. Returns the new copy.
     pub(super) fn finish(self, began: Micros) -> Result<PathBuf, Failure> {
         let copy = self.directory.join(began.to_string().replace(':', ""));
-        let earlier = self.copies().map_err(|error| failed(&self.directory, &error))?;
+        let earlier = finished(&self.directory).map_err(|error| failed(&self.directory, &error))?;
         self.rename(&self.unfinished(), &copy)?;
 
         // After a disaster, the copies of a new, empty cluster must not displace the only data.
@@ -79,7 +79,8 @@ impl Series {
 
     /// Removes all but the newest `keep` copies of a node. Returns whether it has removed any.
     pub(super) fn remove_surplus(&self, data_dir: &Path) -> Result<bool, Failure> {
-        let mut copies = self.copies().map_err(|error| failed(&self.directory, &error))?;
+        let mut copies =
+            finished(&self.directory).map_err(|error| failed(&self.directory, &error))?;
         copies.retain(|copy| is_of_same_node(copy, data_dir));
         self.prune(&copies)
     }
@@ -108,23 +109,44 @@ impl Series {
         output::escaped_line(&format!("removed {}", copy.display()))
     }
 
-    /// The finished copies, the oldest first.
-    fn copies(&self) -> io::Result<Vec<PathBuf>> {
-        let mut copies = Vec::new();
-        for entry in fs::read_dir(&self.directory)? {
-            let name = entry?.file_name();
-            if name.to_string_lossy().replace(|it: char| it.is_ascii_digit(), "0") == NAME_FORM {
-                copies.push(self.directory.join(name));
-            }
-        }
-        copies.sort_unstable();
-        Ok(copies)
-    }
-
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Failure> {
         let renamed = fs::rename(from, to).and_then(|()| File::open(&self.directory)?.sync_all());
         renamed.map_err(|error| failed(from, &error))
     }
+}
+
+/// The copies to restore from: the newest, and the last confirmed one. None if the directory is no
+/// series.
+///
+/// # Errors
+/// If it has copies of several clusters or nodes. Those of a former cluster may have sessions that
+/// were deleted long ago, and those of a new one may be empty.
+pub(crate) fn newest(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let copies = finished(directory).unwrap_or_default();
+    let Some(last) = copies.last() else { return Ok(Vec::new()) };
+    if copies.iter().any(|copy| copy != last && !is_of_same_node(copy, last)) {
+        let names = Vec::from_iter(copies.iter().map(|copy| copy.display().to_string()));
+        return Err(Failure::configuration(format!(
+            "{} has copies of several clusters or nodes; name the newest from before the loss: {}",
+            directory.display(),
+            names.join(", ")
+        )));
+    }
+    let confirmed = copies.iter().rfind(|copy| !copy.join(UNCONFIRMED).exists());
+    Ok([last].into_iter().chain(confirmed).cloned().collect())
+}
+
+/// The finished copies, the oldest first.
+fn finished(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut copies = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name();
+        if name.to_string_lossy().replace(|it: char| it.is_ascii_digit(), "0") == NAME_FORM {
+            copies.push(directory.join(name));
+        }
+    }
+    copies.sort_unstable();
+    Ok(copies)
 }
 
 fn is_of_same_node(one: &Path, other: &Path) -> bool {

@@ -14,7 +14,9 @@ use model::json::Json;
 use model::life::Life;
 use model::limits::RECORD_BYTES_MAX;
 use model::reconcile::KnownSession;
-use net::{FoundSession, MarkedLife, MarkedRange, Position, PositionQuery};
+use net::{
+    FoundSession, IMPORT_BATCH_SESSIONS_MAX, MarkedLife, MarkedRange, Position, PositionQuery,
+};
 use serde_json::Value;
 
 use super::ServerArchive;
@@ -97,7 +99,7 @@ impl Target {
 
     /// The state of the server's archive; `None` if it has none.
     pub(crate) fn archive(&self) -> Result<Option<ServerArchive>, Failure> {
-        let status = self.request(Console::status).map_err(|error| self.failed(error))?;
+        let status = self.ask(Console::status)?;
         Ok(ServerArchive::of(&status["archive"]))
     }
 
@@ -106,13 +108,32 @@ impl Target {
         if let Some(known) = self.takes_tokens.get() {
             return Ok(*known);
         }
-        let status = self.request(Console::status).map_err(|error| self.failed(error))?;
+        let status = self.ask(Console::status)?;
         Ok(*self.takes_tokens.get_or_init(|| status["takes_tokens"] == true))
     }
 
     /// Lets clients into a new cluster.
     pub(crate) fn open_gate(&self) -> Result<(), Failure> {
-        self.request(Console::open).map(drop).map_err(|error| self.failed(error))
+        self.ask(Console::open).map(drop)
+    }
+
+    /// Sends a request that may be repeated. Any refusal ends the command.
+    pub(crate) fn ask<T>(
+        &self,
+        send: impl Fn(&Console) -> Result<T, ConsoleError>,
+    ) -> Result<T, Failure> {
+        self.request(send).map_err(|error| self.failed(error))
+    }
+
+    /// What the server has under each id.
+    pub(crate) fn find_all(&self, ids: &[&str]) -> Result<Vec<Option<FoundSession>>, Failure> {
+        let query = |id: &&str| PositionQuery { session: (*id).to_owned(), created_at: None };
+        let mut found = Vec::new();
+        for some in ids.chunks(IMPORT_BATCH_SESSIONS_MAX) {
+            let positions = self.positions(&some.iter().map(query).collect::<Vec<_>>())?;
+            found.extend(positions.into_iter().map(|position| position.found));
+        }
+        Ok(found)
     }
 
     /// Whether a node still reports sessions of its archive as not restored.
@@ -163,7 +184,7 @@ impl Target {
     }
 
     pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>, Failure> {
-        self.request(|console| console.positions(queries)).map_err(|error| self.failed(error))
+        self.ask(|console| console.positions(queries))
     }
 
     /// The same for sessions that are about to be sent. If the server cannot read one of them, all
@@ -197,7 +218,7 @@ impl Target {
         id: &SessionId,
         known: Option<&KnownSession>,
     ) -> Result<bool, Failure> {
-        self.request(|console| console.damaged(id, known)).map_err(|error| self.failed(error))
+        self.ask(|console| console.damaged(id, known))
     }
 
     /// A life of a session on the server.

@@ -14,6 +14,7 @@ use model::intent::{CallerName, Restrictions};
 use model::life::Life;
 use model::reconcile::KnownSession;
 use net::{BackendRequest, ClientTls, MarkedLife, MarkedRange, Overview, Position, PositionQuery};
+use node::storage::data_dir::read_manifest;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use server::ops_files::{ADDRESS_FILE, CERTIFICATE_FILE, TOKEN_FILE};
@@ -317,6 +318,27 @@ impl Console {
         );
         let target = format!("/ops/import/damaged/{}{query}", escape(id.as_str()));
         Ok(self.post(&target)?["damaged"] == true)
+    }
+
+    /// The batches of a restore's journal that follow the first `cursor`; none after the last.
+    pub(crate) fn journal(&self, name: &str, cursor: u64) -> Result<Vec<String>> {
+        parsed(self.get(&format!("/ops/import/journal?name={name}&cursor={cursor}"))?)
+    }
+
+    pub(crate) fn append_to_journal(&self, name: &str, batch: &str) -> Result<()> {
+        let target = format!("/ops/import/journal/append?name={name}");
+        self.request(&target, Some(batch.as_bytes())).map(drop)
+    }
+
+    pub(crate) fn erase_journal(&self, name: &str) -> Result<()> {
+        self.post(&format!("/ops/import/journal/erase?name={name}")).map(drop)
+    }
+
+    /// The number that all nodes of the server's cluster share.
+    pub(crate) fn cluster_id(&self) -> std::result::Result<u64, Failure> {
+        let founding = read_manifest(&self.data_dir)?.and_then(|manifest| manifest.founding);
+        let none = || Failure::failed(format!("{} belongs to no cluster", self.data_dir.display()));
+        founding.map(|founding| founding.cluster).ok_or_else(none)
     }
 
     /// The lives that have a deletion mark in the server's archive.

@@ -12,7 +12,7 @@ use model::ending::NumberedLife;
 use model::life::Life;
 use net::{IMPORT_BATCH_SESSIONS_MAX, PositionQuery};
 
-use super::ownership::Access;
+use super::ownership::{Access, Claimant};
 use super::{Listed, RUN_WAIT_SECONDS, Restoring};
 use crate::base::failure::Failure;
 use crate::base::{output, parallel};
@@ -47,10 +47,10 @@ impl Restoring<'_> {
         certain
     }
 
-    /// Runs after every session of the archive was restored. Erases the skipped ones and those that
-    /// another source has `deleted`, unless the cluster has them.
-    pub(crate) fn clean_up(&self, listed: Listed, deleted: &[Life]) -> Result<(), Failure> {
-        let mut skipped = [listed.leftovers, self.erasable_expired()].concat();
+    /// Runs after every session of the archive was restored. Erases the skipped ones, unless the
+    /// cluster has them.
+    pub(crate) fn clean_up(&self, listed: Listed) -> Result<(), Failure> {
+        let skipped = [listed.leftovers, self.erasable_expired()].concat();
         let browser = &self.source.browser;
         let failed = |why: ArchiveError| {
             Failure::failed(format!(
@@ -60,9 +60,6 @@ impl Restoring<'_> {
         };
         if !self.target.archive()?.is_some_and(|server| server.is(self.source)) {
             return Ok(());
-        }
-        for found in parallel::map(deleted, |life| browser.choose(life)) {
-            skipped.extend(found.map_err(failed)?);
         }
         let mut marks = browser.all_deletions().map_err(failed)?;
         // The owner's regular sweep finishes the others.
@@ -83,11 +80,11 @@ impl Restoring<'_> {
             output::note(&format!("the archive keeps what is left of deleted sessions: {why}"));
             return Ok(());
         }
-        let unused = self.unused(&skipped)?;
+        let unused = self.claimant().unused(&skipped)?;
         let erased = parallel::map(&unused, |life| browser.erase(life, now()));
         erased.into_iter().collect::<Result<(), _>>().map_err(failed)?;
-        let mut unused =
-            self.unused(&marks.into_iter().map(|mark| mark.incarnation).collect::<Vec<_>>())?;
+        let marked: Vec<_> = marks.into_iter().map(|mark| mark.incarnation).collect();
+        let mut unused = self.claimant().unused(&marked)?;
         unused.sort_unstable();
         // A mark that is newer than the list belongs to this cluster.
         browser.finish_deletions(|life| unused.binary_search(life).is_err()).map_err(failed)
@@ -101,6 +98,33 @@ impl Restoring<'_> {
             thread::sleep(POLL_INTERVAL);
         }
         Ok(())
+    }
+}
+
+impl Claimant<'_> {
+    /// Erases those of these lives that are deleted and that only the archive has, if the server
+    /// owns the archive. The browser then ignores all other lives.
+    pub(crate) fn discard(
+        &self,
+        lives: &[Life],
+        is_deleted: impl Fn(&NumberedLife) -> bool,
+    ) -> Result<(), Failure> {
+        let browser = &self.source.browser;
+        let mut stored = Vec::new();
+        for life in lives {
+            match browser.choose(life) {
+                Ok(found) => stored.extend(found.filter(&is_deleted)),
+                // Damage hides the generation, which nearly all sessions lack.
+                Err(_) => {
+                    stored.push(NumberedLife { life: life.clone(), number: 0, generation: 0 })
+                }
+            }
+        }
+        let unused = self.unused(&stored)?;
+        if unused.is_empty() || !matches!(self.access()?, Access::Owner) {
+            return Ok(());
+        }
+        unused.iter().try_for_each(|life| browser.erase(life, now()).map_err(Failure::failed))
     }
 
     /// The lives that the cluster neither has nor deletes by itself.

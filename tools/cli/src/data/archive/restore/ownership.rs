@@ -48,11 +48,7 @@ impl Restoring<'_> {
         }
         match self.claimant().access()? {
             Access::Owner => Ok(self.source.id),
-            Access::Rejected(owner) => Err(Failure::failed(format!(
-                "cluster {owner} owns the archive and is running, so nothing was restored. Stop \
-                 that cluster and restart this one, or pass `--take-over`. For a drill, give this \
-                 cluster another archive or none"
-            ))),
+            Access::Rejected(owner) => Err(rejected(&owner)),
             Access::None(why) => {
                 output::note(&format!("all events are copied to the server, because {why}"));
                 Ok(None)
@@ -65,6 +61,15 @@ impl Claimant<'_> {
     /// Waits until the server's claim is decided.
     pub(crate) fn access(&self) -> Result<Access, Failure> {
         self.await_access(false)
+    }
+
+    /// Fails if a restore would, because another cluster owns the server's packed archive.
+    pub(crate) fn check_unclaimed(&self) -> Result<(), Failure> {
+        let capabilities = self.source.browser.capabilities().map_err(Failure::failed)?;
+        match capabilities.takes_parts().then(|| self.access()).transpose()? {
+            Some(Access::Rejected(owner)) => Err(rejected(&owner)),
+            Some(Access::Owner | Access::None(_)) | None => Ok(()),
+        }
     }
 
     /// Makes the server's cluster the owner, and waits until the server knows it.
@@ -125,4 +130,12 @@ impl Claimant<'_> {
             Some(server) => Ok(server),
         })
     }
+}
+
+fn rejected(owner: &str) -> Failure {
+    Failure::failed(format!(
+        "cluster {owner} owns the archive and is running, so nothing was restored. Stop that \
+         cluster and restart this one, or pass `--take-over`. For a drill, give this cluster \
+         another archive or none"
+    ))
 }
