@@ -61,6 +61,25 @@ pub(crate) fn write_certificate(data_dir: &Path, certificate: &str) -> Result<()
     leave(data_dir, CERTIFICATE_FILE, certificate.trim_end())
 }
 
+/// Writes the path of the server's file of settings to the data directory, or removes that of an
+/// earlier start.
+///
+/// # Errors
+/// If the record cannot be written or removed.
+pub(crate) fn write_settings_path(data_dir: &Path, file: Option<&Path>) -> Result<(), Failure> {
+    if let Some(path) = file.and_then(Path::to_str) {
+        return leave(data_dir, SETTINGS_FILE, path);
+    }
+
+    let record = data_dir.join(SETTINGS_FILE);
+    match fs::remove_file(&record) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(Failure::failed(format!("cannot remove {}: {error}", record.display())))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 /// Writes a line to a file that only its owner may read. The file is replaced atomically, unless
 /// the disk is full.
 fn leave(data_dir: &Path, name: &str, line: &str) -> Result<(), Failure> {

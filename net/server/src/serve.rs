@@ -58,12 +58,13 @@ pub struct Remarks {
 }
 
 /// Runs a server until a signal stops it. When it accepts requests, `when_up` is called with its
-/// settings and its operator's token.
+/// settings and its operator's token. The operator's commands will read `settings_file`.
 ///
 /// # Errors
 /// Why the server could not start or continue.
 pub fn run(
     config: ServeConfig,
+    settings_file: Option<&Path>,
     remarks: Remarks,
     audience: Audience,
     when_up: impl FnOnce(&ServeConfig, &Secret) -> Result<(), Failure>,
@@ -75,13 +76,14 @@ pub fn run(
     for line in remarks.harmless {
         tracing::debug!("{line}");
     }
-    let outcome = serve(config, audience, when_up).map_err(Failure::log);
+    let outcome = serve(config, settings_file, audience, when_up).map_err(Failure::log);
     logging::finish();
     outcome
 }
 
 fn serve(
     mut config: ServeConfig,
+    settings_file: Option<&Path>,
     audience: Audience,
     when_up: impl FnOnce(&ServeConfig, &Secret) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -119,6 +121,7 @@ fn serve(
     // The following steps may take long, since they depend on other nodes and on the size of the
     // log.
     let token = ops_files::write_token(data_dir.path())?;
+    ops_files::write_settings_path(data_dir.path(), settings_file)?;
     let tls = server_tls(&config, data_dir.path())?;
     let progress = StartProgress::default();
     let intent = wanted_last(&data_dir);

@@ -71,7 +71,8 @@ impl Dev {
         environment.extend(port.map(|port| (config::PORT.name.to_owned(), port)));
         environment.extend(io.map(|io| (config::IO.name.to_owned(), io)));
         let flags = ServeFlags([(config::LOG_LEVEL.name.into(), self.log_level.clone())].into());
-        serve::run(environment, Audience::ThisMachine, when_up).map_err(|it| flags.explain(it))
+        serve::run(environment, None, Audience::ThisMachine, when_up)
+            .map_err(|it| flags.explain(it))
     }
 
     /// The server's URL for programs on this machine.
