@@ -1,5 +1,5 @@
-//! Real servers for tests: [`Postgres`], [`PgBouncer`], a [`Proxy`] and [`Seaweed`], an S3 store;
-//! and packages of Debian, conda-forge, PyPI and npm.
+//! Real servers for tests: [`Postgres`], [`PgBouncer`], a [`Proxy`], an [`ApiServer`] and
+//! [`Seaweed`], an S3 store; and packages of Debian, conda-forge, PyPI and npm.
 //!
 //! A test that uses one of them has the attribute `ignore`, and `cargo xtask full` runs it.
 //! Packages of PyPI and npm are installed once, in the build directory. A server listens on unused
@@ -11,6 +11,7 @@
 //! [`watch_test`].
 #![forbid(unsafe_code)]
 
+mod api_server;
 mod faketime;
 mod faulty_gateway;
 mod gate;
@@ -30,6 +31,7 @@ mod seaweed;
 mod temp_dir;
 mod watchdog;
 
+pub use api_server::ApiServer;
 pub use faketime::FakeClock;
 pub use faulty_gateway::{Fault, FaultyGateway};
 pub use gate::{lock, profile_directory, released_binary};

@@ -15,6 +15,7 @@ mod operator;
 mod pods;
 mod proxies;
 mod release;
+mod upgrades;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -9,11 +9,11 @@ mod site;
 use std::fs;
 
 use crate::harness::archive::s3;
-use crate::harness::disk::flip;
+use crate::harness::disk::{chunks, flip};
 use crate::harness::http::Request;
 use crate::harness::wait::until;
-use chats::{Chats, DOOMED, History, LEAKY, LONG, LONG_EVENT_BYTES, NEWER, SHORT};
-use page::{commands, enter, follow};
+use chats::{Chats, DOOMED, History, LEAKY, LONG, NEWER, SHORT};
+use page::{blocks, enter, follow, restore};
 use site::{AFFECTED, NODES, Site};
 
 const ALL: [usize; NODES] = [0, 1, 2];
@@ -31,7 +31,7 @@ fn check_protected(site: &Site) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs root"]
 fn the_disk_of_a_node() {
     let mut site = Site::new();
     chats::write(&site);
@@ -51,33 +51,13 @@ fn the_disk_of_a_node() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn backups_on_a_mount_point_outlast_the_old_data() {
-    let mut site = Site::new();
-    site.client().leak();
-    enter(&mut site, "starcite backup /var/lib/starcite/backups/monday").succeeded();
-
-    enter(&mut site, "systemctl stop starcite").succeeded();
-    enter(&mut site, &commands("On a mount point")).succeeded();
-    enter(&mut site, "systemctl start starcite\nstarcite ops wait-ready 60000").succeeded();
-    enter(&mut site, "starcite export /var/lib/starcite.before | grep leaky").succeeded();
-    enter(&mut site, &commands("After a restore")).succeeded();
-
-    let data = site.node(AFFECTED).data();
-    assert_eq!(fs::read_dir(data.join("lost+found")).unwrap().count(), 0);
-    enter(&mut site, "starcite export /var/lib/starcite/backups/monday | grep leaky").succeeded();
-    // The page's function leaves a client's command alone, so that it gets as far as the server.
-    let tail = format!("starcite tail leaky --url https://{}", site.node(AFFECTED).address());
-    enter(&mut site, &format!("({tail} --no-follow 2>&1 || true) | grep certificate")).succeeded();
-}
-
-#[test]
-#[ignore = "slow"]
+#[ignore = "needs root"]
 fn two_nodes_of_three() {
     let mut site = Site::new();
     let History { chats, .. } = chats::write(&site);
     let leaky = site.client().leak().map(|id| (id.clone(), site.client().chat(&id)));
     site.await_archived(&leaky.into());
+    enter(&mut site, "# On one node\nstarcite backup /var/lib/starcite/backups/monday").succeeded();
     // Only the survivor will know of these changes. It cannot lag, since every quorum includes it.
     site.set_archive_reachable(false);
     site.lose(&OTHERS[..1]);
@@ -89,14 +69,47 @@ fn two_nodes_of_three() {
     site.lose(&OTHERS[1..]);
     site.set_archive_reachable(true);
 
-    follow(&mut site, "Two nodes of three").succeeded();
+    restore(&mut site, "Two nodes of three").succeeded();
     site.client().check_restored(&chats);
     assert!(site.client().has_subscription());
+    check_protected(&site);
+
+    follow(&mut site, "After a restore").succeeded();
+    let data = site.node(AFFECTED).data();
+    assert_eq!(fs::read_dir(data.join("lost+found")).unwrap().count(), 0);
+    assert!(data.join("backups/monday/manifest").exists(), "backups outlast the old data");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn damage_on_every_node() {
+    let mut site = Site::new();
+    let leaky = site.client().leak();
+    let History { mut chats, .. } = chats::write(&site);
+    // Neither the archive nor the node of the last run will know of these changes.
+    site.set_archive_reachable(false);
+    site.kill(OTHERS[1]);
+    let client = site.client();
+    client.go_on();
+    client.delete(DOOMED[0]);
+    client.redact_leak();
+    chats.retain(|id, _| !leaky.contains(id));
+    let chats = client.chats_since(&chats);
+    site.kill(OTHERS[0]);
+    site.kill(AFFECTED);
+    site.set_archive_reachable(true);
+    for node in ALL {
+        let chunk = chunks(site.node(node)).pop().expect("the long chat has filled a chunk");
+        flip(&chunk, fs::metadata(&chunk).unwrap().len() as usize / 2);
+    }
+
+    restore(&mut site, "Damage on every node").succeeded();
+    site.client().check_restored(&chats);
     check_protected(&site);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs root"]
 fn all_nodes_with_the_archive() {
     let mut site = Site::new();
     chats::write(&site);
@@ -111,6 +124,12 @@ fn all_nodes_with_the_archive() {
     let acknowledged = client.chat(NEWER).events;
     site.lose(&ALL);
 
+    follow(&mut site, "With systemd").succeeded();
+    until("clients are told that the chats are missing", || {
+        let response = site.client().0.call(&Request::get(&format!("/v1/sessions/{SHORT}")));
+        assert_eq!(response.status, 503);
+        response.text().contains("cluster_not_open")
+    });
     follow(&mut site, "All nodes, with the archive").succeeded();
     let newer = site.client().chat(NEWER);
     let committed = responses.iter().filter_map(|it| it["committed_cursor"].as_u64()).max();
@@ -123,7 +142,7 @@ fn all_nodes_with_the_archive() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs root"]
 fn all_nodes_with_backups() {
     let mut site = Site::new();
     let leaky = site.client().leak();
@@ -135,9 +154,9 @@ fn all_nodes_with_backups() {
     site.client().delete(DOOMED[1]);
     site.lose(&ALL);
     fs::remove_dir_all(site.mounts().join("volume")).expect("the archive can be removed");
-    ALL.into_iter().for_each(|node| site.change_archive(node));
+    ALL.into_iter().for_each(|node| site.change_archive(node, "second-archive"));
 
-    follow(&mut site, "All nodes, with backups").skipped(&[LONG, &fork]);
+    restore(&mut site, "All nodes, with backups").missed(&[LONG, &fork]);
     for id in leaky {
         let chat = site.client().chat(&id);
         assert!(!chat.events[0].to_string().contains("my key"), "{id} has the text again");
@@ -149,7 +168,7 @@ fn all_nodes_with_backups() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs root"]
 fn all_nodes_with_both() {
     recover_from_both(Site::new());
 }
@@ -184,14 +203,14 @@ fn recover_from_both(mut site: Site) {
     [DOOMED[0], LONG].iter().for_each(|id| site.await_unarchived(id));
     site.lose(&ALL);
 
-    follow(&mut site, "All nodes, with backups and the archive").succeeded();
+    restore(&mut site, "All nodes, with both").succeeded();
     site.client().check_restored(&chats);
     assert!(site.client().has_subscription());
     check_protected(&site);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs root"]
 fn the_archive_without_a_copy() {
     let mut site = Site::new();
     let History { chats, fork } = chats::write(&site);
@@ -219,29 +238,27 @@ fn the_archive_without_a_copy() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs root"]
 fn the_archive_with_a_copy() {
-    const LATE: &str = "evicted-after-the-copy";
     let mut site = Site::new();
-    chats::write(&site);
+    let History { chats, .. } = chats::write(&site);
     site.copy_archive();
     let client = site.client();
-    client.go_on();
     client.delete(DOOMED[0]);
-    client.long_chat(LATE);
-    // The first long chat alone usually gives only 200 events.
-    site.await_evicted(LATE, 250 * LONG_EVENT_BYTES);
-    let chats = client.chats();
+    site.await_unarchived(DOOMED[0]);
     site.set_archive_reachable(false);
+    client.go_on();
+    let chats = client.chats_since(&chats);
 
-    follow(&mut site, "The archive, with a copy").skipped(&[LATE]);
-    site.client().check_restored(&without(chats, &[LATE]));
-    assert!(!site.client().has_subscription());
+    follow(&mut site, "The archive, with a copy").succeeded();
+    client.check(&chats);
+    assert!(client.has_subscription());
+    site.await_unarchived(DOOMED[0]);
     check_protected(&site);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs root"]
 fn a_chat_deleted_by_mistake() {
     let mut site = Site::new();
     let History { chats: monday, .. } = chats::write(&site);
@@ -270,7 +287,10 @@ fn a_bad_upgrade() {
     site.client().go_on();
     let chats = site.client().chats();
 
-    follow(&mut site, "A bad upgrade").succeeded();
+    let [downgrade, import] = blocks("A bad upgrade")[..] else { panic!("it has two blocks") };
+    enter(&mut site, downgrade).succeeded();
+    follow(&mut site, "With systemd").succeeded();
+    enter(&mut site, import).succeeded();
     let client = site.client();
     client.check_restored(&chats);
     assert!(!client.has_subscription());

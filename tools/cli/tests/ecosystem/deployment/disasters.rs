@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::load::client;
-use super::operator::{Operator, blocks};
+use super::operator::{BACKUP, Operator, blocks};
 use super::words;
 use crate::harness::http::Request;
 use crate::harness::session::{numbered, unique};
@@ -20,8 +20,6 @@ extraVolumeMounts: [{name: archive, mountPath: /archive}]
 secrets:";
 const VALUES: &str = include_str!("values.yaml");
 const SIDECAR: &str = "starcite-backup";
-/// The backup that the page names as an example.
-const EXAMPLE: &str = "/backups/starcite-0/2027-01-04T030004.118262Z";
 
 /// A chat's id and events.
 type Chat = (String, Vec<Value>);
@@ -70,7 +68,7 @@ fn back_up_again(operator: &mut Operator) -> String {
 
 /// Takes steps 1 to 3 of a new cluster after these pods and their volumes are lost.
 fn set_aside(operator: &mut Operator, lost: &[u64]) {
-    let steps = blocks("Start a new cluster");
+    let steps = blocks("On Kubernetes");
     lost.iter().for_each(|ordinal| operator.cluster.kill(*ordinal));
     let claims: Vec<_> = lost.iter().map(|ordinal| format!("data-starcite-{ordinal}")).collect();
     operator.enter(&steps[0].replace("LOST_CLAIMS", &claims.join(" ")));
@@ -86,7 +84,7 @@ fn set_aside(operator: &mut Operator, lost: &[u64]) {
 }
 
 fn start_servers(operator: &mut Operator) {
-    operator.enter(blocks("Start a new cluster")[3]);
+    operator.enter(blocks("On Kubernetes")[3]);
 }
 
 #[test]
@@ -105,20 +103,19 @@ fn all_volumes_return_from_a_backup_and_the_archive() {
 
         set_aside(operator, &[0, 1, 2]);
         start_servers(operator);
-        let printed = operator.enter(&blocks("Restore a backup")[0].replace(EXAMPLE, &copy));
-        assert!(printed.contains(&copy) && printed.contains("imported=1 "), "{printed}");
+        let printed = operator.enter_in("starcite-0", "All nodes, with both", &copy);
+        assert!(printed.contains(&copy) && printed.contains("not_restored=0"), "{printed}");
         check_chat(operator, &early);
-        operator.enter(blocks("Restore the archive")[0]);
         check_chat(operator, &late);
 
-        let printed = operator.enter(blocks("After a restore")[1]);
+        let printed = operator.enter(blocks("Back up")[0]);
         assert!(printed.contains(&format!("{copy} is of another cluster")), "{printed}");
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn the_surviving_volume_restores_the_other_two() {
+fn the_surviving_volume_restores_the_other_two_which_then_replace_it() {
     Operator::run(VALUES.to_owned(), |operator| {
         start(operator);
         // Every quorum now includes the survivor, so it cannot lag.
@@ -128,7 +125,11 @@ fn the_surviving_volume_restores_the_other_two() {
 
         set_aside(operator, &[0, 2]);
         start_servers(operator);
-        operator.enter(&blocks("Import the old data").concat());
+        operator.enter_in("starcite-1", "Two nodes of three", BACKUP);
+        check_chat(operator, &chat);
+
+        operator.cluster.kill(1);
+        operator.enter(blocks("The disk of a node")[1]);
         check_chat(operator, &chat);
     });
 }
@@ -159,13 +160,16 @@ fn a_single_node_reports_a_failed_backup_and_returns_from_the_next() {
         });
 
         set_aside(operator, &[0]);
-        operator.enter(&blocks("A single node")[0].replace(EXAMPLE, copy));
+        let commands = blocks("A single node")[0].replace(BACKUP, copy);
+        let cp = commands.lines().find(|line| line.starts_with("cp ")).expect(&commands);
+        operator.enter(&format!("kubectl exec starcite-0 -c maintenance -- {cp}"));
         start_servers(operator);
         check_chat(operator, &chat);
 
         operator.enter(&format!("kubectl exec starcite-0 -- starcite delete {}", chat.0));
-        let import = blocks("A chat deleted by mistake")[0].replace(EXAMPLE, copy);
-        operator.enter(&import.replace("ses_42", &chat.0));
+        let pipe = blocks("A chat deleted by mistake")[0].replace(BACKUP, copy);
+        let pipe = pipe.replace("ses_42", &chat.0).replace("--archive-dir /mnt/archive-copy", "");
+        operator.enter(&format!("kubectl exec starcite-0 -- bash -o pipefail -c '{pipe}'"));
         check_chat(operator, &chat);
     });
 }

@@ -1,5 +1,5 @@
-//! Enters the commands of `docs/operating/kubernetes.md`. Bash runs each block, and passes its
-//! calls of `kubectl` and `helm` to the stand-in for Kubernetes.
+//! Enters the commands of `kubernetes.md` and `disasters.md` in `docs/operating`. Bash runs each
+//! block, and passes its calls of `kubectl` and `helm` to the stand-in for Kubernetes.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -11,6 +11,10 @@ use super::kubernetes::Kubernetes;
 use super::release::{CHART, Release};
 
 pub(super) const PAGE: &str = include_str!("../../../../../docs/operating/kubernetes.md");
+pub(super) const DISASTERS: &str = include_str!("../../../../../docs/operating/disasters.md");
+
+/// The backup that the page names as an example.
+pub(super) const BACKUP: &str = "/mnt/backups/monday";
 
 /// Each call prints its number of words and the words, and waits for a line.
 const FUNCTIONS: &str = r#"
@@ -25,9 +29,10 @@ pub(super) struct Operator {
     values: String,
 }
 
-/// The blocks of commands below a heading of the page.
+/// The blocks of commands below a heading of either page.
 pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
-    let (_, section) = PAGE.split_once(&format!("## {heading}\n")).expect(heading);
+    let line = format!("## {heading}\n");
+    let (_, section) = PAGE.split_once(&line).or(DISASTERS.split_once(&line)).expect(heading);
     let section = section.split("\n##").next().unwrap_or_default();
     section.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect()
 }
@@ -60,6 +65,12 @@ impl Operator {
         printed
     }
 
+    /// Runs the commands below a heading in a pod. `backup` replaces the page's example.
+    pub(super) fn enter_in(&mut self, pod: &str, heading: &str, backup: &str) -> String {
+        let commands = blocks(heading)[0].replace(BACKUP, backup);
+        self.enter(&commands.replace("\nstarcite ", &format!("\nkubectl exec {pod} -- starcite ")))
+    }
+
     fn perform(&mut self, call: &[&str]) -> String {
         let cluster = &mut self.cluster;
         let succeeded = |result: Result<String, String>| {
@@ -86,8 +97,13 @@ impl Operator {
                 cluster.delete(&cluster.ordinals());
                 cluster.create_pods();
             }
+            // Its host has taken the pod with its volume.
+            ["kubectl", "delete", "pod", pod] => {
+                assert!(!cluster.ordinals().contains(&ordinal(pod)), "{pod} is lost");
+                cluster.create_pods();
+            }
             ["kubectl", "rollout", "status", "statefulset/starcite"] => cluster.await_available(),
-            ["helm", "upgrade", "starcite", CHART, "-f", "values.yaml", "--set", value] => {
+            ["helm", "upgrade", "starcite", CHART, "-f", "values.yaml", "--set", value, ..] => {
                 cluster.upgrade(Release::render(&self.values, &[value]).expect(value));
             }
             _ => panic!("the stand-in does not know {call:?}"),

@@ -27,7 +27,7 @@ const SUBSCRIPTION: &str = "/v1/stream/__ds/subscriptions/mailer";
 
 /// The events of a long chat, and the bytes of each.
 const LONG_EVENTS: usize = 400;
-pub(super) const LONG_EVENT_BYTES: usize = 4_000;
+const LONG_EVENT_BYTES: usize = 4_000;
 /// Where a fork leaves [`LONG`]. The hundred events before this one stay on the disks.
 const FORK_SEQ: u64 = 300;
 
@@ -91,7 +91,7 @@ impl Client {
         self.say(NEWER, 1);
     }
 
-    pub(super) fn long_chat(&self, id: &str) {
+    fn long_chat(&self, id: &str) {
         self.create(id);
         let lines = (0..LONG_EVENTS).map(|n| json!({"text": noise(n as u64, LONG_EVENT_BYTES)}));
         self.pipe(id, "", &lines.collect::<Vec<Value>>());

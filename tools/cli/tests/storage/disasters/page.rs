@@ -7,8 +7,10 @@ use std::fs;
 use std::process::Command;
 
 use super::site::{AFFECTED, NODES, Site};
+use crate::harness::packaged;
 
 const PAGE: &str = include_str!("../../../../../docs/operating/disasters.md");
+const EDIT: &str = "editor /etc/starcite/starcite.env";
 
 /// What the commands of a section have printed.
 #[derive(Debug, Default)]
@@ -24,14 +26,14 @@ impl Transcript {
         assert!(self.failed.is_empty(), "{}", self.text);
     }
 
-    /// Checks that only `export` has failed, and that it has named exactly these sessions.
+    /// Checks that only `restore` has failed, and that it has named exactly these sessions.
     #[track_caller]
-    pub(super) fn skipped(self, sessions: &[&str]) {
-        let is_export = matches!(&self.failed[..], [command] if command.contains(" export "));
-        assert!(is_export, "{}", self.text);
+    pub(super) fn missed(self, sessions: &[&str]) {
+        let is_restore = matches!(&self.failed[..], [command] if command.contains(" restore "));
+        assert!(is_restore, "{}", self.text);
         let lines = self.text.lines();
         let mut named: Vec<&str> = lines
-            .filter_map(|line| line.split_once(" was not exported: ")?.0.rsplit(' ').next())
+            .filter_map(|line| line.strip_prefix("not restored: session ")?.split(':').next())
             .collect();
         let mut expected = sessions.to_vec();
         named.sort_unstable();
@@ -40,48 +42,44 @@ impl Transcript {
     }
 }
 
-/// Runs the section with this heading.
+/// Runs the commands for systemd below a heading.
 pub(super) fn follow(site: &mut Site, heading: &str) -> Transcript {
+    enter(site, &blocks(heading).concat())
+}
+
+/// Starts a new cluster, and runs the commands below a heading.
+pub(super) fn restore(site: &mut Site, heading: &str) -> Transcript {
+    follow(site, "With systemd").succeeded();
+    follow(site, heading)
+}
+
+/// The blocks of commands for systemd below a heading.
+pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
+    let (_, section) = PAGE.split_once(&format!("## {heading}\n")).expect(heading);
+    let section = section.split("\n##").next().unwrap_or_default();
+    let blocks = section.split("```").filter_map(|block| block.strip_prefix("sh\n"));
+    blocks.filter(|block| block.starts_with("# On ")).collect()
+}
+
+/// Runs each step on its nodes.
+pub(super) fn enter(site: &mut Site, steps: &str) -> Transcript {
+    assert!(steps.starts_with("# On "), "a comment names the nodes");
     let mut transcript = Transcript::default();
-    for (nodes, commands) in steps(heading) {
+    for step in steps.replace("\\\n", "").split("# On ").skip(1) {
+        let (place, commands) = step.split_once('\n').expect("a step has commands");
+        let nodes = match place {
+            "every node" | "each node in turn" => 0..NODES,
+            "every node but the last" => 0..NODES - 1,
+            "the last node" => NODES - 1..NODES,
+            "one node" | "the affected node" | "the surviving node" => AFFECTED..AFFECTED + 1,
+            other => panic!("which nodes are {other}?"),
+        };
         for node in nodes {
-            commands.iter().for_each(|command| run(site, node, command, &mut transcript));
+            let commands = commands.lines().filter(|line| !line.is_empty());
+            commands.for_each(|command| run(site, node, command, &mut transcript));
         }
     }
     transcript
-}
-
-/// Runs commands on the affected node, in the shell that the page has prepared.
-pub(super) fn enter(site: &mut Site, commands: &str) -> Transcript {
-    let mut transcript = Transcript::default();
-    commands.lines().for_each(|command| run(site, AFFECTED, command, &mut transcript));
-    transcript
-}
-
-/// The commands of a section, each on one line.
-pub(super) fn commands(heading: &str) -> String {
-    let (_, section) = PAGE.split_once(&format!("## {heading}\n")).expect("the page has it");
-    let section = section.split("\n##").next().unwrap_or_default().replace("\\\n", "");
-    let blocks = section.split("\n```").skip(1).step_by(2);
-    blocks.filter_map(|block| block.strip_prefix("sh\n")).collect::<Vec<_>>().join("\n")
-}
-
-/// The nodes and the commands of each step.
-fn steps(heading: &str) -> Vec<(Vec<usize>, Vec<String>)> {
-    let mut steps: Vec<(Vec<usize>, Vec<String>)> = Vec::new();
-    for line in commands(heading).lines() {
-        match line.strip_prefix("# On ") {
-            Some("every node" | "each node in turn") => steps.push(((0..NODES).collect(), vec![])),
-            Some("one node" | "the affected node" | "the surviving node") => {
-                steps.push((vec![AFFECTED], vec![]));
-            }
-            Some(other) => panic!("which nodes are {other}?"),
-            None if line.is_empty() => {}
-            None => steps.last_mut().expect("a comment names the nodes").1.push(line.to_owned()),
-        }
-    }
-    assert!(!steps.is_empty(), "{heading} has commands");
-    steps
 }
 
 fn run(site: &mut Site, node: usize, line: &str, transcript: &mut Transcript) {
@@ -89,12 +87,13 @@ fn run(site: &mut Site, node: usize, line: &str, transcript: &mut Transcript) {
     transcript.text += &format!("{node}$ {line}\n");
     match (command.trim_end(), comment) {
         ("systemctl stop starcite", _) => site.stop(node),
-        ("systemctl start starcite", _) => site.start(node),
+        ("systemctl start starcite" | "systemctl enable --now starcite", _) => site.start(node),
         ("systemctl restart starcite", _) => {
             site.stop(node);
             site.start(node);
         }
-        ("editor /etc/starcite/starcite.env", "name an empty archive") => site.change_archive(node),
+        (EDIT, "name an empty archive") => site.change_archive(node, "second-archive"),
+        (EDIT, "name the copy") => site.change_archive(node, "archive-copy"),
         ("apt install --allow-downgrades ./starcite_0.7.0*.deb", _) => site.downgrade(node),
         (command, _) => {
             let output = shell(site, node, command).output().expect("there is a shell");
@@ -104,7 +103,7 @@ fn run(site: &mut Site, node: usize, line: &str, transcript: &mut Transcript) {
     }
 }
 
-/// A shell without credentials, in which the page's paths lead to the test's directories.
+/// Root's shell, in which the page's paths lead to the test's directories.
 fn shell(site: &Site, node: usize, command: &str) -> Command {
     let server = site.node(node);
     let installed = server.directory().join("bin");
@@ -114,7 +113,6 @@ fn shell(site: &Site, node: usize, command: &str) -> Command {
     let place = |word: &str| {
         let places = [
             ("/var/lib/starcite", server.data()),
-            ("/etc/starcite", server.directory()),
             ("/usr/bin", &installed),
             ("/mnt", site.mounts()),
         ];
@@ -124,17 +122,10 @@ fn shell(site: &Site, node: usize, command: &str) -> Command {
         assert!(known.is_some() || !word.starts_with('/'), "the test has no place for {word}");
         known.unwrap_or_else(|| word.to_owned())
     };
-    let script = format!("{}\n{command}", commands("Before you begin"));
-    let words: Vec<String> = script.split(' ').map(place).collect();
-    let settings = server.command();
-    let settings = settings
-        .get_envs()
-        .filter_map(|(name, value)| Some(format!("{}='{}'\n", name.display(), value?.display())));
-    fs::write(server.directory().join("starcite.env"), String::from_iter(settings))
-        .expect("a file");
-    let path = std::env::var("PATH").unwrap_or_default();
-    let mut shell = Command::new("bash");
-    shell.args(["-o", "pipefail", "-c", &words.join(" ")]).current_dir(server.directory());
-    shell.env_clear().env("PATH", format!("{}:{path}", installed.display()));
-    shell
+
+    // A wait must end before the test's own timeout.
+    let command = command.replace("wait-ready 1h", "wait-ready 10min").replace("10min", "1min");
+    let words: Vec<String> = command.split(' ').map(place).collect();
+    packaged::write_settings(server);
+    packaged::shell(server, &words.join(" "))
 }

@@ -119,12 +119,13 @@ impl Site {
         for node in nodes {
             self.kill(*node);
             fs::remove_dir_all(self.node(*node).data()).expect("its data can be removed");
+            fs::create_dir(self.node(*node).data()).expect("the package creates the directory");
         }
     }
 
-    pub(super) fn change_archive(&mut self, node: usize) {
-        let empty = self.mounts().join("second-archive").display().to_string();
-        self.cluster.nodes[node].replace_environment(ARCHIVE_DIR, &empty);
+    pub(super) fn change_archive(&mut self, node: usize, name: &str) {
+        let archive = self.mounts().join(name).display().to_string();
+        self.cluster.nodes[node].replace_environment(ARCHIVE_DIR, &archive);
     }
 
     pub(super) fn downgrade(&mut self, node: usize) {
