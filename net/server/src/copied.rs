@@ -48,8 +48,7 @@ pub(crate) fn settle(data_dir: &mut DataDir, new_node: NewNode) -> Result<Proven
         %member,
         "the data directory is a backup: the node joins its cluster as a new member, which votes when its log \
          is up to date. If most nodes have lost their directories or start on backups, no group can elect a \
-         leader: start all nodes with empty directories, then move the data with `starcite export` and \
-         `starcite import`"
+         leader: start all nodes with empty directories, then run `starcite restore` with the backups"
     );
     data_dir.succeed(successor)?;
     Ok(Provenance::Backup)
