@@ -243,7 +243,7 @@ impl Browser {
         let created_at = incarnation.created_at;
         self.about(&incarnation.session, async move |reader, id| {
             reader.catalog.chosen.set(Some(created_at));
-            let row = reader.row(id).await?.filter(|(row, _)| row.created_at == created_at);
+            let row = reader.row(id).await?.filter(|(row, _)| created_at.names(row.created_at));
             Ok(row.as_ref().map(reader::incarnation))
         })
     }

@@ -42,7 +42,7 @@ use sessions::client::{Outcome, Reader};
 use sessions::deletion::{delete_session, receipt};
 use sessions::events_page::Pacer;
 use sessions::json::{Fields, digits, string};
-use sessions::{Client, Input, audit, input, session};
+use sessions::{Client, Input, audit, input, life, session};
 use stream::ContextStream;
 
 use crate::contexts::token_count::Counter;
@@ -123,6 +123,7 @@ impl Api<'_> {
         let (client, id) = (&self.client, self.id.clone());
         client.caller.may_use_contexts()?;
         let created_at = session::created_at(query)?;
+        let created_at = life::resolve(&client.shared.gateway, &id, created_at).await?;
         let missing = match self.kind {
             Kind::Context => Code::ContextNotFound,
             Kind::Conversation => Code::ConversationNotFound,

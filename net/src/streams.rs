@@ -27,7 +27,7 @@ use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use model::stream::{JSON, StreamAppend, StreamReply};
 use node::Gateway;
 use sessions::auth::callers::Pool;
-use sessions::deletion::delete_session;
+use sessions::deletion::{delete_session, stream_tombstone};
 use sessions::system::{now, require_clock};
 use sessions::{Client, Shared};
 
@@ -129,10 +129,8 @@ impl Stream<'_> {
 
     /// Whether the path had a stream, and there is one that was made from it.
     async fn is_needed(&self) -> Result<bool, Problem> {
-        match self.client.ask(call::deletion(self.session.clone(), None)).await {
-            Ok(_) => {}
-            Err(problem) if problem.code() == Code::SessionNotFound => return Ok(false),
-            Err(problem) => return Err(problem),
+        if !self.was_deleted().await? {
+            return Ok(false);
         }
         let list = List {
             limit: 1,
@@ -144,6 +142,19 @@ impl Stream<'_> {
         // The path is taken, also by forks of other clients.
         let forks = self.client.shared.gateway.request(list).await?;
         Ok(forks.rows.iter().any(|row| !is_over(row)))
+    }
+
+    /// Whether a stream within the caller's reach had the path.
+    async fn was_deleted(&self) -> Result<bool, Problem> {
+        match self.client.ask(call::deletion(self.session.clone(), None)).await {
+            Ok(_) => Ok(true),
+            Err(problem) if problem.code() == Code::SessionNotFound => {
+                let gateway = &self.client.shared.gateway;
+                let deleted = stream_tombstone::find(gateway, &self.session).await?;
+                Ok(deleted.is_some_and(|stream| self.client.caller.reaches(&stream.creator)))
+            }
+            Err(problem) => Err(problem),
+        }
     }
 
     /// The refusal of an append to a stream that is not there.

@@ -10,6 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::api::{EventsBefore, EventsPage};
 use crate::ids::{Micros, Seq, SessionId};
 use crate::json::may_be_object;
+use crate::limits::{PART_TYPE_BYTES_MAX, PART_TYPES_MAX};
 
 /// The older API that a session belongs to.
 #[derive(
@@ -176,6 +177,41 @@ impl PartTypes {
     }
 }
 
+/// Collects the [`PartTypes`] of a message.
+#[derive(Debug, Default)]
+pub struct PartTypeSet {
+    others: Vec<Box<str>>,
+    has_text: bool,
+}
+
+impl PartTypeSet {
+    pub fn add(&mut self, kind: &str) {
+        let kind = &kind[..kind.floor_char_boundary(PART_TYPE_BYTES_MAX)];
+        if kind == "text" {
+            self.has_text = true;
+        } else if !self.others.iter().any(|known| **known == *kind) {
+            self.others.push(kind.into());
+        }
+    }
+
+    /// Whether a new message may have this many types.
+    pub fn is_within_limit(&self) -> bool {
+        self.others.len() <= PART_TYPES_MAX
+    }
+}
+
+impl From<PartTypeSet> for PartTypes {
+    fn from(PartTypeSet { mut others, has_text }: PartTypeSet) -> PartTypes {
+        if has_text && others.is_empty() {
+            return PartTypes::Text;
+        }
+        if has_text {
+            others.push("text".into());
+        }
+        PartTypes::Listed(others)
+    }
+}
+
 /// A client's replacement for the messages in a window.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Compact {
@@ -264,6 +300,18 @@ impl Change {
 }
 
 impl Config {
+    /// Settings under which no window is compacted.
+    pub fn unbounded() -> Config {
+        const BUDGET: u64 = u32::MAX as u64;
+        Config {
+            token_budget: BUDGET,
+            trigger_ratio: "1".into(),
+            trigger: BUDGET,
+            policy: Policy::Manual,
+            policy_json: r#"{"strategy":"manual","config":{}}"#.into(),
+        }
+    }
+
     /// About how many bytes of memory it uses.
     pub fn bytes(&self) -> usize {
         let prefixes = match &self.policy {

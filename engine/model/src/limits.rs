@@ -8,6 +8,13 @@ use crate::ids::Duration;
 
 /// Largest request body, in bytes: fixed by the public API.
 pub const BODY_BYTES_MAX: usize = 8_000_000;
+/// Bytes of a title that a request sets. With its metadata and its owner, a session's row then fits
+/// one log record, as a restore needs it to. Stored titles may be longer.
+pub const TITLE_BYTES_MAX: usize = 1024 * 1024;
+/// Bytes of a producer id, an idempotency key, and the id and the tenant of an owner that a request
+/// sets. Those in a query, a header or a token are shorter anyway. Stored ones may be longer.
+pub const NAME_BYTES_MAX: usize = HEAD_BYTES_MAX;
+const _: () = assert!(TITLE_BYTES_MAX + BODY_BYTES_MAX + 4 * NAME_BYTES_MAX < RECORD_BYTES_MAX);
 /// Deepest nesting of a JSON document. Deeper ones are refused before they are parsed.
 pub const JSON_DEPTH_MAX: usize = 64;
 /// Largest request head, in bytes. Beyond it hyper answers 431.
@@ -289,7 +296,7 @@ pub const SNAPSHOT_AHEAD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// creator and the newest name in each of its tables may each have filled a request.
 pub const SESSION_FRAME_BYTES_MAX: usize = 12 * RECORD_BYTES_MAX;
 /// Bytes of a session's record in an archive. A reply holds the record and the same state as a row.
-/// A session with more state has no record.
+/// A session with more state has a partial record.
 pub const SESSION_RECORD_BYTES_MAX: usize = BODY_BYTES_MAX;
 /// Sessions whose events a replica requests from another one at a time.
 pub const SNAPSHOT_WANTS_MAX: usize = 64;

@@ -5,6 +5,7 @@ pub mod damaged;
 pub mod keeping_forks;
 pub mod receipt;
 pub mod redaction;
+pub mod stream_tombstone;
 
 use http::Problem;
 use model::call;
@@ -18,6 +19,7 @@ use crate::auth::Scope;
 use crate::client::Client;
 use crate::creation::holder;
 use crate::deletion::keeping_forks::{FORKS_MAX, KeepingFork};
+use crate::life::resolve;
 
 /// Deletes all forks that the receipt of a session would name.
 pub async fn delete_forks(
@@ -62,10 +64,17 @@ async fn delete_one(
         }
         row => row?,
     };
-    let fork = row.filter(|row| {
-        let is_it = created_at.is_none_or(|at| at == row.created_at);
-        is_it && row.forked_from.is_some() && client.caller.reaches(&row.creator)
+    let created_at = resolve(&client.shared.gateway, &session, created_at).await?;
+    let row = row.filter(|row| {
+        created_at.is_none_or(|at| at == row.created_at) && client.caller.reaches(&row.creator)
     });
+    if let Some(stream) = row.as_ref().filter(|row| row.stream.is_some())
+        && let Err(problem) = stream_tombstone::write(client, stream).await
+    {
+        let (session, cause) = (session.as_str(), problem.code().name());
+        tracing::warn!(session, cause, "a restore will forget that this stream had forks");
+    }
+    let fork = row.filter(|row| row.forked_from.is_some());
     if let Some(fork) = &fork
         && let Err(problem) = bridge::build(client, fork).await
     {
@@ -133,6 +142,7 @@ async fn life(
     session: &SessionId,
     created_at: Option<Micros>,
 ) -> Result<Option<Life>, Problem> {
+    let created_at = resolve(&client.shared.gateway, session, created_at).await?;
     match client.ask(call::session(session.clone())).await {
         Ok(row) if created_at.is_none_or(|at| at == row.created_at) => return Ok(Some(row.life())),
         Err(problem) if problem.code() != Code::SessionNotFound => return Err(problem),

@@ -11,13 +11,15 @@ use model::command::{Append, AppendBatch, BatchEvent, Dedupe, Principal, Produce
 use model::error::Code;
 use model::ids::SessionId;
 use model::json::elements;
-use model::limits::{BATCH_EVENTS_MAX, PRODUCER_NUMBER_MAX};
+use model::limits::{BATCH_EVENTS_MAX, NAME_BYTES_MAX, PRODUCER_NUMBER_MAX};
 use model::packed::{Envelope, Fragment};
 use model::run::{CLIENT_MARK, RUN_ENDED, RUN_TYPES, RunId};
 use serde_json::Value;
 
 use crate::identity::Identity;
-use crate::json::{JsonFields, given, integer, integer_from, is_object, object, string};
+use crate::json::{
+    JsonFields, check_length, given, integer, integer_from, is_object, object, string,
+};
 
 thread_local! {
     /// The single appends of a core share its memory.
@@ -406,7 +408,7 @@ impl<'a> Fields<'a> {
             bare_form: bare.map_or("", |(_, form)| form),
             run,
             refs: refs(members.refs)?,
-            idempotency_key: text("idempotency_key", members.idempotency_key)?,
+            idempotency_key: remembered("idempotency_key", members.idempotency_key)?,
             expected_seq: expected_seq(members)?,
         })
     }
@@ -551,6 +553,16 @@ fn text<'a>(name: &str, member: Option<&'a str>) -> Result<Option<Text<'a>>, Pro
     given(member).map(|json| given_text(name, json)).transpose()
 }
 
+/// The same for a name by which the session recognizes retries.
+#[inline(always)]
+fn remembered<'a>(name: &str, member: Option<&'a str>) -> Result<Option<Text<'a>>, Problem> {
+    let text = text(name, member)?;
+    if let Some(text) = &text {
+        check_length(Code::InvalidEvent, name, &text.decoded, NAME_BYTES_MAX)?;
+    }
+    Ok(text)
+}
+
 fn given_text<'a>(name: &str, json: &'a str) -> Result<Text<'a>, Problem> {
     let member = Some(json);
     let rule = "a string without half of a surrogate pair";
@@ -584,7 +596,7 @@ fn payload(member: Option<&str>) -> Result<&str, Problem> {
 /// Either both fields are present or neither.
 fn producer<'a>(members: &JsonFields<'a>) -> Result<Option<ProducerText<'a>>, Problem> {
     let seq = given(members.producer_seq);
-    match (text("producer_id", members.producer_id)?, seq) {
+    match (remembered("producer_id", members.producer_id)?, seq) {
         (None, None) => Ok(None),
         (Some(id), Some(seq)) => {
             let seq = integer_from("producer_seq", seq, 1, Code::InvalidEvent)?;

@@ -351,3 +351,20 @@ pub fn integer_from(name: &str, text: &str, least: i64, refusal: Code) -> Result
         Problem::field(refusal, name, Some(text), &rule)
     })
 }
+
+/// Refuses a field whose decoded text is too long.
+#[inline(always)]
+pub(crate) fn check_length(
+    code: Code,
+    name: &str,
+    text: &str,
+    bytes_max: usize,
+) -> Result<(), Problem> {
+    if text.len() <= bytes_max { Ok(()) } else { Err(too_long(code, name, text, bytes_max)) }
+}
+
+#[cold]
+fn too_long(code: Code, name: &str, text: &str, bytes_max: usize) -> Problem {
+    let bytes = text.len();
+    Problem::because(code, format_args!("`{name}` has {bytes} bytes; the limit is {bytes_max}"))
+}

@@ -4,8 +4,10 @@
 use http::{Problem, reply};
 use hyper::header::{HeaderName, HeaderValue};
 use model::call;
-use model::ids::Micros;
+use model::error::Code;
+use model::ids::{Micros, SessionId};
 use model::life::Life;
+use node::Gateway;
 
 use crate::client::Reader;
 
@@ -17,9 +19,52 @@ const CREATED_AT: HeaderName = HeaderName::from_static("starcite-created-at");
 /// The shard's refusal.
 pub async fn find(reader: &Reader<'_>, created_at: Option<Micros>) -> Result<Life, Problem> {
     let session = reader.session().clone();
-    match created_at {
+    match resolve(reader.gateway, &session, created_at).await? {
         Some(created_at) => Ok(Life { session, created_at }),
         None => Ok(reader.ask(call::session(session)).await?.life()),
+    }
+}
+
+/// The exact `created_at` that a client means. A time without microseconds names the life that began
+/// in its millisecond. A time that names no life stays as it is.
+///
+/// # Errors
+/// `InvalidParameter` if two lives began in that millisecond, or the shard's refusal.
+pub async fn resolve(
+    gateway: &Gateway,
+    session: &SessionId,
+    named: Option<Micros>,
+) -> Result<Option<Micros>, Problem> {
+    match named.filter(|named| named.is_whole_millisecond()) {
+        // The box keeps the futures of all reads small.
+        Some(named) => Box::pin(in_millisecond(gateway, session, named)).await.map(Some),
+        None => Ok(named),
+    }
+}
+
+async fn in_millisecond(
+    gateway: &Gateway,
+    session: &SessionId,
+    named: Micros,
+) -> Result<Micros, Problem> {
+    // Only this query finds contexts and sessions alike.
+    let present = call::found(gateway.request(call::redactions(session.clone())).await)?;
+    let present = present.map(|receipt| receipt.created_at);
+    let deleted = async |created_at| {
+        let deletion = gateway.request(call::deletion(session.clone(), created_at)).await;
+        call::found(deletion).map(|found| found.map(|deletion| deletion.created_at))
+    };
+    if present == Some(named) || deleted(Some(named)).await?.is_some() {
+        return Ok(named);
+    }
+
+    match [present, deleted(None).await?].map(|life| life.filter(|at| named.names(*at))) {
+        [Some(present), Some(deleted)] if present != deleted => {
+            let cause = "`created_at` lacks its microseconds, and two sessions with this id were \
+                         created in that millisecond";
+            Err(Problem::because(Code::InvalidParameter, cause))
+        }
+        [present, deleted] => Ok(present.or(deleted).unwrap_or(named)),
     }
 }
 

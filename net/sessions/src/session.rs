@@ -27,14 +27,15 @@ use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_private;
 use model::json::lossy_text;
 use model::limits::{
-    EXPIRY_SECONDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX,
-    SESSION_ID_URL_BYTES_MAX, TAIL_BATCH_MAX,
+    EXPIRY_SECONDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, NAME_BYTES_MAX, PAGE_LIMIT_DEFAULT,
+    PAGE_LIMIT_MAX, SESSION_ID_URL_BYTES_MAX, TAIL_BATCH_MAX, TITLE_BYTES_MAX,
 };
 
 use crate::events_page::{PageQuery, Place};
 use crate::identity::Identity;
 use crate::json::{
-    JsonFields, digits, given, integer, integer_from, is_empty, is_object, object, string,
+    JsonFields, check_length, digits, given, integer, integer_from, is_empty, is_object, object,
+    string,
 };
 use crate::view::View;
 
@@ -111,8 +112,9 @@ fn can_be_asked_for(id: &str) -> Result<(), Problem> {
 fn title(refusal: Code, json: &str) -> Result<Box<str>, Problem> {
     // Clients cut titles to a length, sometimes within an emoji.
     let title =
-        lossy_text(json).ok_or_else(|| Problem::field(refusal, "title", Some(json), "a string"));
-    title.map(Box::from)
+        lossy_text(json).ok_or_else(|| Problem::field(refusal, "title", Some(json), "a string"))?;
+    check_length(refusal, "title", &title, TITLE_BYTES_MAX)?;
+    Ok(title.into())
 }
 
 /// Who is said to have made a session: the named principal if it is a whole one, else the caller.
@@ -127,7 +129,12 @@ fn creator(member: Option<&str>, identity: &Identity) -> Result<Principal, Probl
     };
     let kind = part(named.kind)?.filter(|kind| matches!(&**kind, "user" | "agent" | "service"));
     Ok(match (part(named.tenant_id)?, part(named.id)?, kind) {
-        (Some(tenant_id), Some(id), Some(kind)) => Principal { tenant_id, id, kind },
+        (Some(tenant_id), Some(id), Some(kind)) => {
+            let code = Code::InvalidParameter;
+            check_length(code, "creator_principal.tenant_id", &tenant_id, NAME_BYTES_MAX)?;
+            check_length(code, "creator_principal.id", &id, NAME_BYTES_MAX)?;
+            Principal { tenant_id, id, kind }
+        }
         _ => identity.principal.clone(),
     })
 }

@@ -4,10 +4,10 @@
 use std::borrow::Cow;
 
 use http::Problem;
-use model::context::{Kind, PartTypes};
+use model::context::{Kind, PartTypeSet, PartTypes};
 use model::error::{Code, Refusal};
 use model::json::lossy_text;
-use model::limits::{PART_TYPE_BYTES_MAX, PART_TYPES_MAX};
+use model::limits::PART_TYPES_MAX;
 use sessions::json::{Fields, is_object, string};
 
 use crate::contexts::fields::{compact_part, elements, whole};
@@ -89,7 +89,7 @@ pub(super) async fn read<'a>(
         return Err(rules.refuse("parts must not be empty"));
     }
     let given = fields.get("token_count").and_then(whole).filter(|count| *count <= TOKENS_MAX);
-    let mut types = Types::default();
+    let mut types = PartTypeSet::default();
     let mut to_count = Vec::new();
     for (place, part) in each.into_iter().enumerate() {
         let refuse = |why: &str| rules.refuse(&format!("parts[{place}] {why}"));
@@ -98,7 +98,10 @@ pub(super) async fn read<'a>(
         if rules.is_strict() && kind.is_none() {
             return Err(refuse("must have a type that is a string"));
         }
-        if !types.add(kind.as_deref()) {
+        if let Some(kind) = &kind {
+            types.add(kind);
+        }
+        if !types.is_within_limit() {
             let why =
                 format!("has one type more than the {PART_TYPES_MAX} beside `text` of a message");
             return Err(refuse(&why));
@@ -130,41 +133,5 @@ fn metadata<'a>(fields: &Fields<'a>, rules: Rules) -> Result<&'a str, Problem> {
         Some(_) | None => {
             Err(refuse(Code::InvalidMetadata, "metadata of a message must be an object"))
         }
-    }
-}
-
-/// The different types of a message's parts.
-#[derive(Debug, Default)]
-struct Types {
-    others: Vec<Box<str>>,
-    has_text: bool,
-}
-
-impl Types {
-    /// Adds a type. Returns `false` if there are too many.
-    fn add(&mut self, kind: Option<&str>) -> bool {
-        let Some(kind) = kind else { return true };
-        if kind == "text" {
-            self.has_text = true;
-            return true;
-        }
-        let kind = &kind[..kind.floor_char_boundary(PART_TYPE_BYTES_MAX)];
-        if self.others.iter().any(|known| **known == *kind) {
-            return true;
-        }
-        self.others.push(kind.into());
-        self.others.len() <= PART_TYPES_MAX
-    }
-}
-
-impl From<Types> for PartTypes {
-    fn from(Types { mut others, has_text }: Types) -> PartTypes {
-        if has_text && others.is_empty() {
-            return PartTypes::Text;
-        }
-        if has_text {
-            others.push("text".into());
-        }
-        PartTypes::Listed(others)
     }
 }

@@ -13,7 +13,7 @@ use sessions::auth::callers::Pool;
 use sessions::deletion::redaction::{self, Forks, Report};
 use sessions::json::Fields;
 use sessions::render::Erasure;
-use sessions::{Client, Input, input, render, session};
+use sessions::{Client, Input, input, life, render, session};
 
 use crate::native::names;
 use crate::native::routes::Operation;
@@ -32,6 +32,7 @@ pub(super) async fn redact(
     let fields = names::fields(Operation::RedactEvents, &input)?;
     let from = seq(&fields, "from", Seq(1))?;
     let range = (from, seq(&fields, "to", from)?);
+    let created_at = life::resolve(&client.shared.gateway, &session, created_at).await?;
     // This also checks that the caller reaches the session, before any of its forks changes.
     let known = client.ask(call::redactions(session).of_life(created_at)).await?;
     let life = Life { session: known.session, created_at: known.created_at };

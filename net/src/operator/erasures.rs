@@ -6,7 +6,7 @@ use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 use serde_json::{Value, json};
 use sessions::deletion::{delete_session, redaction};
-use sessions::{Client, input, session};
+use sessions::{Client, input, life, session};
 
 use super::OpsClient;
 use super::callers::invalid;
@@ -29,7 +29,9 @@ pub(super) async fn redact(
     request: &Request,
 ) -> Result<Value, Problem> {
     let params = input::query(request)?;
-    let life = Life { session: id, created_at: created_at(&params)? };
+    let named = created_at(&params)?;
+    let created_at = life::resolve(&ops.shared.gateway, &id, Some(named)).await?.unwrap_or(named);
+    let life = Life { session: id, created_at };
     let from = seq(&params, "from", Seq(1))?;
     let range = (from, seq(&params, "to", from)?);
     let forks = redaction::Forks::read(&params)?;

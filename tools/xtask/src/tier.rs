@@ -16,7 +16,7 @@ const SEED_VARIABLES: [&str; 3] = ["IT_SEED", "DRILL_SEED", "PROPTEST_RNG_SEED"]
 const NEEDS_RELEASE: &str = "needs the last release";
 /// The tests that `--short` leaves out, as filters of nextest. Those of the product are slow
 /// variants of other tests, or count the messages that a request costs.
-const LONG_TESTS: [&str; 19] = [
+const LONG_TESTS: [&str; 20] = [
     "(package(starcite-bench) - test(/_the_checks_of_the_client$/))",
     "test(/^storage::io_paths::black_box_tests_/)",
     "test(/_cancellation_on_the_newest_python$/)",
@@ -29,6 +29,7 @@ const LONG_TESTS: [&str; 19] = [
     "test(/_far_behind_recovers_(after_deletions_|once_)/)",
     "test(/^ecosystem::openapi::clients::in_(java|python)$/)",
     "test(/^storage::restoring::.*(layout_v1|postgres)$/)",
+    "test(/^storage::restoring::round_trip::large::/)",
     "test(/^storage::layouts::threads::(v1::|.*_in_postgres$)/)",
     "test(/^storage::memory::a_start_after_a_kill_/)",
     "test(/^tests::ailments::no_(ailment_in_any_role|two_ailments)_/)",

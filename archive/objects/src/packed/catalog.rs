@@ -251,7 +251,8 @@ async fn living(
 ) -> ArchiveResult<Option<History>> {
     let mut all: Vec<&Name> = names.iter().chain(parts.iter().map(|part| &part.name)).collect();
     all.retain(|it| {
-        !tombstones.has(&folder, it.incarnation()) && chosen.is_none_or(|at| at == it.created_at)
+        !tombstones.has(&folder, it.incarnation())
+            && chosen.is_none_or(|at| at.names(it.created_at))
     });
     all.sort_by_key(|name| name.captured_at);
     // Generations are imports of one session. The one that was written last counts.

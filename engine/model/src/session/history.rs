@@ -21,8 +21,10 @@ use crate::stream::StreamSettings;
 pub use restore::{ArchivedRestore, CutRun, RESTORE_JOURNALS, Restore, RestoreStep, RestoredPart};
 pub use run_event::RunEvent;
 
-/// Largest accepted value of a seq, a version or a counter. It leaves room to count on.
+/// Largest accepted value of a seq or a version. It leaves room to count on.
 pub const NUMBER_MAX: u64 = u64::MAX / 4;
+/// Largest `producer_seq`. Requests carry it as a signed 64-bit integer.
+const PRODUCER_SEQ_MAX: u64 = i64::MAX.cast_unsigned();
 
 /// A part of an imported session. The first part creates the session, and the last one opens it for
 /// appends. Until then a part may be sent again.
@@ -94,8 +96,9 @@ impl ImportWith {
 }
 
 impl OptionalFields {
-    pub(crate) fn bytes(&self) -> usize {
-        self.text_bytes() + self.forked_from.as_ref().map_or(0, |it| it.session.as_str().len())
+    pub fn bytes(&self) -> usize {
+        let origin = self.forked_from.as_ref().map_or(0, |it| it.session.as_str().len());
+        self.text_bytes() + origin + self.epochs.iter().map(ImportedDedupe::bytes).sum::<usize>()
     }
 
     pub(crate) fn text_bytes(&self) -> usize {
@@ -200,7 +203,7 @@ impl Import {
     /// About how many bytes of memory it uses besides its fixed part.
     pub fn bytes(&self) -> usize {
         let tables = self.producers.iter().chain(&self.keys).chain(&self.batches);
-        let tables = tables.map(|known| size_of_val(known) + known.name.len());
+        let tables = tables.map(ImportedDedupe::bytes);
         let events = self.events.iter().map(|event| size_of_val(event) + event.len());
         let window = self.window.iter().flat_map(|window| &window.entries).map(WindowEntry::held);
         self.session.as_str().len()
@@ -219,11 +222,12 @@ impl Import {
     pub fn check(&self) -> Result<(), String> {
         check_events(&self.session, self.first, &self.events)?;
         for known in self.producers.iter().chain(&self.keys).chain(&self.batches) {
-            let is_there = (1..self.next()).contains(&known.seq) && known.counter < NUMBER_MAX;
+            let is_there = (1..self.next()).contains(&known.seq);
             ensure(is_there, format_args!("`{}` names an event that is not there", known.name))?;
         }
         for known in self.producers.iter().chain(&self.batches) {
-            ensure(0 < known.counter, format_args!("`{}` counts from 1", known.name))?;
+            let counts = (1..=PRODUCER_SEQ_MAX).contains(&known.counter);
+            ensure(counts, format_args!("`{}` counts from 1 to {PRODUCER_SEQ_MAX}", known.name))?;
         }
         if let Some(made) = &self.made {
             made.check(self.kind)?;
@@ -247,7 +251,9 @@ impl ImportedSession {
     fn bytes(&self) -> usize {
         let config = self.context.as_ref().and_then(|context| context.config.as_ref());
         let title = self.title.as_ref().map_or(0, |title| title.len());
-        size_of::<ImportedSession>() + title + self.metadata.len() + config.map_or(0, Config::bytes)
+        let texts =
+            title + self.metadata.len() + self.creator.tenant_id.len() + self.creator.id.len();
+        size_of::<ImportedSession>() + texts + config.map_or(0, Config::bytes)
     }
 
     fn check(&self, kind: Option<Kind>) -> Result<(), String> {
@@ -265,6 +271,13 @@ impl ImportedSession {
             .iter()
             .all(|config| is_json(&config.trigger_ratio) && is_object(&config.policy_json));
         ensure(texts, "its policy is no JSON")
+    }
+}
+
+impl ImportedDedupe {
+    /// About how many bytes of memory it uses.
+    pub fn bytes(&self) -> usize {
+        size_of::<ImportedDedupe>() + self.name.len()
     }
 }
 

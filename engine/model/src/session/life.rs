@@ -9,6 +9,8 @@ use crate::fork::ForkOrigin;
 use crate::ids::{Micros, SessionId};
 use crate::request::Request;
 
+const MICROS_PER_MILLISECOND: u64 = 1_000;
+
 /// One session among all that have had its id.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life {
@@ -29,6 +31,19 @@ impl Life {
         let request = request.into();
         assert_eq!(request.session(), Some(&self.session), "a request is about its life's id");
         request.of_life(self.created_at)
+    }
+}
+
+impl Micros {
+    /// Whether this time may be a `created_at` that has lost its microseconds, as it does in a
+    /// JavaScript `Date`.
+    pub fn is_whole_millisecond(self) -> bool {
+        self.0.is_multiple_of(MICROS_PER_MILLISECOND)
+    }
+
+    /// Whether a client may mean this `created_at` by this time.
+    pub fn names(self, created_at: Micros) -> bool {
+        self == created_at || self.0 == created_at.0 - created_at.0 % MICROS_PER_MILLISECOND
     }
 }
 

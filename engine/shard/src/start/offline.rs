@@ -31,6 +31,7 @@ use crate::start::recovery::Files;
 use crate::state::ending::deletion;
 use crate::state::forks::{Role, Source};
 use crate::state::machine::{Applied, Machine, Place};
+use crate::state::record::Redacted;
 use crate::state::session::{Extent, Session};
 use crate::state::splits::SplitOutcome;
 use crate::tables::keys::KeyRange;
@@ -318,6 +319,15 @@ impl<'a> StoredSession<'a> {
     /// still have the originals, also those of a fork's source.
     pub fn redacted(&self) -> &'a Ranges {
         self.redacted
+    }
+
+    /// The same with the time of the newest redaction. Damage may have cost that time.
+    pub fn redacted_events(&self) -> Redacted {
+        let known = self.session.redacted_events();
+        if known.ranges == *self.redacted {
+            return known;
+        }
+        Redacted { ranges: self.redacted.clone(), at: self.changed_at() }
     }
 
     /// Blocks of sealed chunks with the events before those of [`StoredSession::recent`], in seq

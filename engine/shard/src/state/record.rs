@@ -6,17 +6,23 @@
 //!
 //! The frame has nothing that belongs to one cluster: no group, life number, extent, archive mark
 //! or sharing. So a restored fork is an independent session.
+//!
+//! A session with too much state has a *partial record* instead, with format 2. That has only what
+//! an archive cannot tell from the session's row and events, and no command carries it.
 
 use model::api::SessionRow;
 use model::archived::Attach;
-use model::context::Kind;
+use model::context::{Config, Kind};
 use model::error::{Code, Refusal};
 use model::expiry::Expiry;
 use model::history::{
-    CutRun, Import, ImportedDedupe, ImportedSession, ImportedWindow, NUMBER_MAX, OptionalFields,
+    CutRun, Import, ImportedContext, ImportedDedupe, ImportedSession, ImportedWindow, NUMBER_MAX,
+    OptionalFields,
 };
 use model::ids::{GroupId, Micros, Seq, SessionId};
+use model::life::Life;
 use model::limits::SESSION_RECORD_BYTES_MAX;
+use model::redaction::Ranges;
 use model::run::RunId;
 
 use crate::base::codec::Take;
@@ -26,9 +32,40 @@ use crate::state::encoding::{Frame, put_session, take_frame};
 use crate::state::ending::expiry::ExpiryState;
 use crate::state::extras::Extras;
 use crate::state::forks::Role;
+use crate::state::redaction::Redactions;
 use crate::state::session::{DedupeTable, Session};
 
 const FORMAT: u8 = 1;
+const PARTIAL_FORMAT: u8 = 2;
+
+/// A session's redacted events, and the time of the newest redaction.
+#[derive(Debug, Clone, Default)]
+pub struct Redacted {
+    pub ranges: Ranges,
+    pub at: Micros,
+}
+
+impl Redacted {
+    /// A record that only gives these ranges to a session that is being imported. It counts more
+    /// events than any session has, so an [`Attach`] takes nothing else from it.
+    pub fn record(&self, life: &Life, kind: Option<Kind>) -> Option<Box<[u8]>> {
+        if self.ranges.is_empty() {
+            return None;
+        }
+        let mut session = Session::new(GroupId(0), life.created_at);
+        session.last_seq = Seq(NUMBER_MAX / 2);
+        if let Some(kind) = kind {
+            let config = (kind == Kind::Context).then(Config::unbounded);
+            let context =
+                ImportedContext { tombstoned: false, version: 0, config, compacted: None };
+            session.set_context(Context::imported(kind, &context));
+        }
+        let (ranges, redacted_at) = (self.ranges.clone(), self.at);
+        let redactions = Redactions { ranges, redacted_at, ..Redactions::default() };
+        session.extras_mut().redactions = Some(Box::new(redactions));
+        session.record(life.session.as_str())
+    }
+}
 
 /// A record that was decoded and checked.
 #[derive(Debug)]
@@ -47,21 +84,43 @@ impl SessionRecord {
             return Err(format!("the record has more than {SESSION_RECORD_BYTES_MAX} bytes"));
         }
         let frame = match bytes.split_first() {
-            Some((&FORMAT, frame)) => Take(frame).frame().ok_or("the record fails its checksum")?,
+            Some((&FORMAT, frame)) => frame,
             Some((format, _)) => {
                 return Err(format!("record format {format} is unknown; this program reads 1"));
             }
             None => return Err("the record is empty".to_owned()),
         };
+        let record = SessionRecord::of_frame(frame)?;
+        if record.session.record(record.id.as_str()).as_deref() != Some(bytes) {
+            return Err("the record has fields that no record has".to_owned());
+        }
+        Ok(record)
+    }
+
+    /// Whether these bytes claim to be a partial record.
+    pub fn is_partial(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&PARTIAL_FORMAT)
+    }
+
+    /// Decodes a record that an archive has, which may be partial.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn read_archived(bytes: &[u8]) -> Result<SessionRecord, String> {
+        match bytes.split_first() {
+            Some((&PARTIAL_FORMAT, frame)) => SessionRecord::of_frame(frame),
+            _ => SessionRecord::read(bytes),
+        }
+    }
+
+    fn of_frame(bytes: &[u8]) -> Result<SessionRecord, String> {
+        let frame = Take(bytes).frame().ok_or("the record fails its checksum")?;
         let Some(Frame::Session(loaded)) = take_frame(&mut Take(frame)) else {
             return Err("the record is malformed, or from a later version".to_owned());
         };
         let (id, session) = *loaded;
         let record = SessionRecord { id, session };
         record.check().map_err(|why| format!("the record is invalid: {why}"))?;
-        if record.session.record(record.id.as_str()).as_deref() != Some(bytes) {
-            return Err("the record has fields that no record has".to_owned());
-        }
         Ok(record)
     }
 
@@ -107,6 +166,10 @@ impl SessionRecord {
         self.session.optional_fields()
     }
 
+    pub fn redacted(&self) -> Redacted {
+        self.session.redacted_events()
+    }
+
     /// When its expiry was last set or renewed, other than by an event.
     pub fn ttl_from(&self) -> Micros {
         self.session.expiry().map_or(self.session.created_at, |expiry| expiry.set_at)
@@ -144,7 +207,7 @@ impl SessionRecord {
         if numbers.iter().any(|number| NUMBER_MAX - 1 <= *number) {
             return Err("a seq or a time is too high".to_owned());
         }
-        // Clients choose their counters, which may be higher than an import accepts.
+        // Replicas decide by this check, and earlier releases accept any counter here.
         let (producers, keys, batches) = (Vec::new(), Vec::new(), Vec::new());
         Import { producers, keys, batches, ..self.state() }.check()?;
         let mut tables = vec![&session.producers, &session.keys];
@@ -176,6 +239,33 @@ impl Session {
         let mut bytes = vec![FORMAT];
         put_session(&mut bytes, id, &self.recorded(), &[]);
         (bytes.len() <= SESSION_RECORD_BYTES_MAX).then(|| bytes.into())
+    }
+
+    /// Its partial record, if that has at most `bytes_max` bytes.
+    pub(crate) fn partial_record(&self, id: &str, bytes_max: usize) -> Option<Box<[u8]>> {
+        if self.is_importing() || self.role() == Role::Keeper {
+            return None;
+        }
+        let mut copy = Session::new(GroupId(0), self.created_at);
+        copy.last_seq = self.last_seq;
+        copy.extras = self.extras.as_deref().map(|own| {
+            Box::new(Extras {
+                generation: own.generation,
+                batches: own.batches.clone(),
+                epochs: own.epochs.clone(),
+                stream: own.stream.clone(),
+                redactions: self.redactions().and_then(|it| it.up_to(self.last_seq)).map(Box::new),
+                ..Extras::default()
+            })
+        });
+        let mut bytes = vec![PARTIAL_FORMAT];
+        put_session(&mut bytes, id, &copy, &[]);
+        (bytes.len() <= bytes_max).then(|| bytes.into())
+    }
+
+    pub(crate) fn redacted_events(&self) -> Redacted {
+        let of = |it: &Redactions| Redacted { ranges: it.ranges.clone(), at: it.redacted_at };
+        self.redactions().map(of).unwrap_or_default()
     }
 
     /// A copy with the fields of its record. Renewals of the active run and the mark of an expiry

@@ -330,7 +330,7 @@ impl Machine {
         let row_changed = backlog.is_some_and(|backlog| backlog.rows.contains_key(&slot));
         let mut row = unarchived_row(&self.sessions, slot, archive, row_changed);
         // The reply must fit a frame between nodes.
-        if row.record.is_none() && RECORD_BYTES_MAX < row.bytes() {
+        if RECORD_BYTES_MAX < row.bytes() {
             row.context = None;
         }
         let events = session.last_seq.0 - session.copied_to(archive).0;
@@ -349,10 +349,15 @@ fn unarchived_row(
     let cut =
         (session.is_expired() && copied < session.last_seq).then(|| session.expired_at(copied));
     let shown = cut.as_ref().unwrap_or(session);
-    let record = shown.record(id);
+    let row = shown.row(id);
+    let record = shown.record(id).or_else(|| {
+        // A reply has the row too, and must fit a frame between nodes.
+        let row_bytes = row.bytes() + row.creator.tenant_id.len() + row.creator.id.len();
+        shown.partial_record(id, RECORD_BYTES_MAX.saturating_sub(row_bytes))
+    });
     let context = shown.context().filter(|_| row_changed || record.is_some());
     UnarchivedRow {
-        row: shown.row(id),
+        row,
         life: session.life,
         kind: session.kind(),
         archived_seq: session.archived_in(archive).min(shown.last_seq),

@@ -42,7 +42,7 @@ pub(super) async fn mark_deleted(
         let unavailable = |why| Problem::because(Code::ArchiveReadUnavailable, why);
         known = archive.session(session.clone()).await.map_err(unavailable)?;
     }
-    if created_at.is_some_and(|at| known.as_ref().is_none_or(|known| known.created_at != at)) {
+    if created_at.is_some_and(|at| known.as_ref().is_none_or(|known| !at.names(known.created_at))) {
         return Ok(false);
     }
     let creator = known.as_ref().map(|known| &known.creator);

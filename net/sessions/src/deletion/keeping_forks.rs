@@ -3,7 +3,7 @@
 //! | kind of fork | found by | after a fork between them was deleted |
 //! | --- | --- | --- |
 //! | shared | [`call::sharers`], and its origin | always |
-//! | of a stream | its ancestors | while that deletion has a receipt |
+//! | of a stream | its ancestors | while that deletion has a receipt or a tombstone |
 //! | copied | its origin | by the `bridge` of that fork |
 
 use std::collections::{BTreeSet, VecDeque};
@@ -21,6 +21,7 @@ use node::Gateway;
 use runtime::rt;
 
 use super::bridge::bridged;
+use super::stream_tombstone;
 
 /// A search ends once it has found more forks than this.
 pub(crate) const FORKS_MAX: usize = 10_000;
@@ -161,7 +162,7 @@ impl Search<'_> {
                 // If the first fork of the branch still exists, its own list has this row.
                 let began_at = match ancestors.take_while(|id| **id != life.session).last() {
                     None => Some(row.created_at),
-                    Some(first) => self.deletion(first, None).await?.map(|it| it.created_at),
+                    Some(first) => self.creation_of_deleted(first).await?,
                 };
                 if began_at.is_some_and(|at| lifetime.contains(&at) && at <= row.created_at) {
                     self.add(row, Sharers::Unknown);
@@ -169,6 +170,14 @@ impl Search<'_> {
             }
         }
         Ok(())
+    }
+
+    /// When the last deleted stream with an id was created; `None` if its deletion is forgotten.
+    async fn creation_of_deleted(&self, stream: &SessionId) -> Result<Option<Micros>, Problem> {
+        if let Some(deletion) = self.deletion(stream, None).await? {
+            return Ok(Some(deletion.created_at));
+        }
+        Ok(stream_tombstone::find(self.gateway, stream).await?.map(|it| it.created_at))
     }
 
     /// When a session had its id; `None` if its deletion is forgotten.

@@ -4,9 +4,10 @@
 use http::Problem;
 use model::command::Principal;
 use model::error::Code;
+use model::limits::NAME_BYTES_MAX;
 
 use crate::identity::Identity;
-use crate::json::{given, object, string};
+use crate::json::{check_length, given, object, string};
 
 /// The owner that a request names. Its tenant is that of `creator`, unless it names one.
 ///
@@ -22,7 +23,9 @@ pub(super) fn owner(
     let wrong = |name, json, rule| Problem::field(Code::InvalidParameter, name, json, rule);
     let text = |name, json: Option<&str>, rule| -> Result<Box<str>, Problem> {
         let text = json.map(string).transpose()?.flatten().filter(|text| !text.is_empty());
-        text.map(Box::from).ok_or_else(|| Problem::field(Code::InvalidParameter, name, json, rule))
+        let text = text.ok_or_else(|| Problem::field(Code::InvalidParameter, name, json, rule))?;
+        check_length(Code::InvalidParameter, name, &text, NAME_BYTES_MAX)?;
+        Ok(text.into())
     };
     let rule = "an object with `type` and `id`";
     let named = object(json)?.ok_or_else(|| wrong("owner", Some(json), rule))?;

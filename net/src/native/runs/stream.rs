@@ -13,7 +13,7 @@ use sessions::follow::Until;
 use sessions::session::Start;
 use sessions::session::tail::{Opened, open_after};
 use sessions::view::Runs;
-use sessions::{Client, View, input, session};
+use sessions::{Client, View, input, life, session};
 
 use super::span::{Search, Span};
 use super::wrong;
@@ -63,7 +63,8 @@ impl RunRequest {
 
     async fn steps(&self, reader: &Reader<'_>) -> Result<RunOutcome, Problem> {
         let view = self.view.replay(View::read)?;
-        let query = call::session(reader.session().clone()).of_life(self.created_at);
+        let created_at = life::resolve(reader.gateway, reader.session(), self.created_at).await?;
+        let query = call::session(reader.session().clone()).of_life(created_at);
         let row = match reader.ask(query).await {
             Err(problem) if problem.code() == Code::SessionNotFound => {
                 return Ok(Outcome::of(None));

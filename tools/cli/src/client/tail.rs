@@ -117,7 +117,7 @@ impl Tail {
     pub(crate) fn run(mut self) -> Result<(), Failure> {
         output::end_with_reader()?;
         match (self.created_at, self.find_life()?) {
-            (Some(named), Some(present)) if named != present => {
+            (Some(named), Some(present)) if !named.names(present) => {
                 let code = Code::ResumeInvalidated;
                 return Err(Failure::failed(format!("{}: {}", code.name(), code.message())));
             }

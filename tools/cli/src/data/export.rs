@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use archive::Redactions;
 use clap::Args;
+use model::fork::BRIDGE_PREFIX;
 use model::ids::Seq;
 use model::intent::is_private;
 use model::json::JsonBuf;
@@ -124,7 +125,11 @@ pub(crate) fn write<'a>(
         restrictions.filter(|it| !it.is_empty()).map(|it| JsonBuf::of(&it.to_json()));
     out.line(&Line::Export(Begin { format: FORMAT, restrictions }))?;
     losses.read(dir, |losses, shard, sessions| {
-        let mut is_wanted = |id: &str| !is_private(id) && (is_all || missing.remove(id));
+        // An erasure reaches the forks of a deleted fork only through its bridge.
+        let mut is_wanted = |id: &str| match is_private(id) {
+            true => is_all && id.starts_with(BRIDGE_PREFIX),
+            false => is_all || missing.remove(id),
+        };
         losses.note_sessions(shard, sessions, &mut is_wanted);
         let mut from = Directory { shard, sessions, archive, redacted: &redacted };
         let wanted = sessions.iter().filter(|session| is_wanted(session.id.as_str()));
@@ -192,6 +197,7 @@ impl Printer<'_> {
             extras: session.extras(),
             ttl_from: session.ttl_from(),
             on_lost: session.on_lost(),
+            redacted: session.redacted_events(),
             record: session.record(),
         };
         if let Some(redactions) = from.redacted.get(&session.life()) {

@@ -31,6 +31,7 @@ use model::json::JsonBuf;
 use model::run::RunId;
 use model::stream::{StreamFork, StreamSettings};
 use serde::{Deserialize, Serialize};
+use shard::record::Redacted;
 
 pub(crate) use archived::ArchivedSession;
 pub(crate) use digests::{PIECE_BYTES, PIECE_EVENTS, Pieces, Proof};
@@ -116,13 +117,16 @@ pub(crate) struct SessionLine {
     /// Digests of this line and of the events. Exports of older versions have none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     digests: Vec<Digest>,
-    /// In hexadecimal, unless it is 0. The line's digest leaves out this member and the next one,
+    /// In hexadecimal, unless it is 0. The line's digest leaves out this member and the next two,
     /// as it does in all released exports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     generation: Option<String>,
     /// In base64. It has its own checksum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     record: Option<String>,
+    /// The redacted events of a session without `record`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    redacted: Option<RedactedDocument>,
     /// Whether damage may have cost events or changes. The digest leaves it out as well.
     #[serde(default, skip_deserializing, skip_serializing_if = "is_false")]
     pub(crate) possibly_incomplete: bool,
@@ -151,6 +155,28 @@ struct LostEvent {
     #[serde(rename = "type")]
     kind: String,
     payload: JsonBuf,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct RedactedDocument {
+    /// The first and the last event of each range.
+    ranges: Vec<(u64, u64)>,
+    at: String,
+}
+
+impl RedactedDocument {
+    fn new(Redacted { ranges, at }: &Redacted) -> RedactedDocument {
+        let ranges = ranges.iter().map(|(from, to)| (from.0, to.0)).collect();
+        RedactedDocument { ranges, at: at.to_string() }
+    }
+
+    fn read(self, last_seq: u64) -> Result<Redacted, String> {
+        if self.ranges.iter().any(|(from, to)| !(1..=*to).contains(from) || *to > last_seq) {
+            return Err("`redacted` names an event that is not there".to_owned());
+        }
+        let ranges = self.ranges.into_iter().map(|(from, to)| (Seq(from), Seq(to))).collect();
+        Ok(Redacted { ranges, at: time("redacted.at", &self.at)? })
+    }
 }
 
 /// What a session has that was made as a stream.
@@ -210,7 +236,7 @@ impl SessionLine {
     /// If stored data is not the JSON it should be.
     pub(crate) fn new(state: SessionState, events: Pieces) -> Result<SessionLine, String> {
         let expires_at = state.expires_at().map(|time| time.to_string());
-        let SessionState { rest: state, extras, on_lost, record, ttl_from: _ } = state;
+        let SessionState { rest: state, extras, on_lost, redacted, record, ttl_from: _ } = state;
         let lost_event =
             |(run, members)| serde_json::from_str(&format!("{{\"run\":{run},{members}}}"));
         let made = state.made.expect("the state includes the session");
@@ -258,12 +284,16 @@ impl SessionLine {
             digests: Vec::new(),
             generation: None,
             record: None,
+            redacted: None,
             possibly_incomplete: false,
         };
         let own = Digest { to: 0, digest: hex(digest(JsonBuf::of(&line).text())) };
         line.digests = [vec![own], events.finish()].concat();
         line.generation = (extras.generation != 0).then(|| format!("{:016x}", extras.generation));
         line.record = record.and_then(|bytes| recorded::exported(&bytes));
+        if line.record.is_none() && !redacted.ranges.is_empty() {
+            line.redacted = Some(RedactedDocument::new(&redacted));
+        }
         Ok(line)
     }
 
@@ -284,9 +314,9 @@ impl SessionLine {
         for time in times.into_iter().chain(&mut self.expires_at).chain(origin) {
             *time = whole_time(time);
         }
-        let uncovered = (self.generation.take(), self.record.take());
+        let uncovered = (self.generation.take(), self.record.take(), self.redacted.take());
         let text = serde_json::to_string(self).map_err(|error| error.to_string())?;
-        (self.generation, self.record) = uncovered;
+        (self.generation, self.record, self.redacted) = uncovered;
         if own.to != 0 || own.digest != hex(digest(&text)) {
             return Err(changed(&format!("the line of session {}", self.id)));
         }
@@ -304,10 +334,12 @@ impl SessionLine {
         };
         let (extras, on_lost) = (self.extras(expires_at)?, self.on_lost.take().map(members));
         let record = self.record.take();
+        let redacted = self.redacted.take().map(|it| it.read(self.last_seq)).transpose()?;
+        let redacted = redacted.unwrap_or_default();
         let state = SessionState::new(self.into_part()?, extras, expires_at);
         let record = record.map(|text| recorded::imported(&text, &state)).transpose();
         let record = record.map_err(|why| format!("`record` cannot be used: {why}"))?;
-        Ok(SessionState { on_lost, record, ..state })
+        Ok(SessionState { on_lost, redacted, record, ..state })
     }
 
     fn extras(&self, expires_at: Option<Micros>) -> Result<OptionalFields, String> {

@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args};
 use model::ids::{Micros, SessionId};
 use model::life::Life;
-use net::PositionQuery;
+use net::{FoundSession, PositionQuery};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -64,7 +64,7 @@ impl Deletion {
     /// Whether it is about the session with its id that was created at this time.
     pub(super) fn names(&self, created_at: Micros) -> bool {
         match self.created_at() {
-            Some(own) => own == created_at,
+            Some(own) => own.names(created_at),
             None => self.deleted_at().is_some_and(|deleted_at| created_at < deleted_at),
         }
     }
@@ -153,7 +153,10 @@ fn list<T: DeserializeOwned>(files: &[String], what: &str) -> Result<Vec<T>, Fai
 /// Returns false if the server has none of the events.
 pub(super) fn redact(target: &Target, receipt: &Receipt) -> Result<bool, Failure> {
     let life = Life { session: session(&receipt.id)?, created_at: time(&receipt.created_at)? };
-    let Some(found) = target.find(&life.session, life.created_at)? else { return Ok(false) };
+    let found = holder(target, &receipt.id)?;
+    let Some(found) = found.filter(|it| life.created_at.names(Micros(it.created_at))) else {
+        return Ok(false);
+    };
     if found.is_importing {
         return Err(Failure::failed("its import is incomplete; repeat the import first"));
     }
@@ -175,14 +178,19 @@ pub(super) fn delete(target: &Target, line: &Deletion) -> Result<bool, Failure> 
         // The response to a deletion has only this time.
         (None, Some(deleted_at)) => {
             let deleted_at = time(deleted_at)?;
-            let query = PositionQuery { session: line.id.clone(), created_at: None };
-            let found = target.positions(&[query])?.pop().and_then(|position| position.found);
+            let found = holder(target, &line.id)?;
             found.map(|found| Micros(found.created_at)).filter(|at| *at < deleted_at)
         }
         (None, None) => return Err(Failure::failed(NO_TIME)),
     };
     let Some(created_at) = created_at else { return Ok(false) };
     Ok(target.erase("delete", &Life { session, created_at }, "")?.is_some())
+}
+
+/// The session that has an id now.
+fn holder(target: &Target, id: &str) -> Result<Option<FoundSession>, Failure> {
+    let query = PositionQuery { session: id.to_owned(), created_at: None };
+    Ok(target.positions(&[query])?.pop().and_then(|position| position.found))
 }
 
 fn session(id: &str) -> Result<SessionId, Failure> {

@@ -4,10 +4,11 @@ use model::command::{Command, Principal};
 use model::context::{Config, Kind, PartTypes, Policy};
 use model::expiry::Expiry;
 use model::history::{
-    Import, ImportWith, ImportedContext, ImportedSession, ImportedWindow, Restore, RestoreStep,
-    RestoredPart, WindowEntry,
+    Import, ImportWith, ImportedContext, ImportedDedupe, ImportedSession, ImportedWindow, Restore,
+    RestoreStep, RestoredPart, WindowEntry,
 };
 use model::ids::{Micros, Seq, SessionId};
+use model::limits::{NAME_BYTES_MAX, TITLE_BYTES_MAX};
 use model::stream::{StreamFork, StreamSettings};
 use serde_json::{Value, json};
 
@@ -116,16 +117,56 @@ fn a_session_whose_texts_each_fill_a_request_is_read_from_the_disk() {
     let api = server.api();
     let long = "a".repeat(7_900_000);
 
-    api.post("/v1/sessions", &json!({"id": "s", "title": long})).expect(201);
+    // Releases up to 0.7.0 accepted such titles and names in requests.
+    for table in 0..4 {
+        let mut with = imported(None, &[1]);
+        let name = long.as_str().into();
+        let known = ImportedDedupe { name, counter: 1, seq: 1, fingerprint: [0; 16] };
+        let ImportWith { part, extras, .. } = &mut with;
+        [&mut part.producers, &mut part.keys, &mut part.batches, &mut extras.epochs][table]
+            .push(known);
+        part.made.as_mut().expect("it is the first").title = Some(long.as_str().into());
+        part.is_last = table == 3;
+        import(&server, command(with)).expect(200);
+    }
     api.patch("/v1/sessions/s", &json!({"metadata": {"a": long}})).expect(200);
-    let event = json!({"type": "a", "payload": {}, "producer_id": long, "producer_seq": 1});
-    api.append("s", &json!({"producer_epoch": 1, "events": [event]})).expect(201);
-    api.append("s", &json!({"type": "a", "payload": {}, "idempotency_key": long})).expect(201);
     api.flush();
 
     server.kill();
     server.run();
-    assert_eq!(server.api().get("/v1/sessions/s").expect(200)["last_seq"], 2);
+    assert_eq!(server.api().get("/v1/sessions/s").expect(200)["last_seq"], 1);
+}
+
+#[test]
+fn a_request_sets_no_title_or_name_above_its_limit() {
+    let server = Server::shared();
+    let api = server.api();
+    let id = api.session("limits");
+    let (title, name) = ("t".repeat(TITLE_BYTES_MAX + 1), "n".repeat(NAME_BYTES_MAX + 1));
+    let create = |body: Value| api.post("/v1/sessions", &body);
+    let principal = |id: &str, tenant: &str| json!({"type": "user", "id": id, "tenant_id": tenant});
+    let produced = json!({"type": "t", "payload": {}, "producer_id": name, "producer_seq": 1});
+    let keyed = json!({"type": "t", "payload": {}, "idempotency_key": name});
+
+    for (response, field) in [
+        (create(json!({"title": title})), "title"),
+        (api.patch(&format!("/v1/sessions/{id}"), &json!({"title": title})), "title"),
+        (create(json!({"owner": principal(&name, "t")})), "owner.id"),
+        (create(json!({"owner": principal("u", &name)})), "owner.tenant_id"),
+        (create(json!({"creator_principal": principal(&name, "t")})), "creator_principal.id"),
+        (
+            create(json!({"creator_principal": principal("u", &name)})),
+            "creator_principal.tenant_id",
+        ),
+        (api.append(&id, &produced), "producer_id"),
+        (api.append(&id, &json!({"events": [keyed]})), "idempotency_key"),
+    ] {
+        let message = response.expect(400)["message"].to_string();
+        assert!(
+            message.contains(&format!("`{field}` has ")) && message.contains("limit"),
+            "{message}"
+        );
+    }
 }
 
 /// A session or a context, with a message of each version.

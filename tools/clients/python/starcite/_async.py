@@ -841,7 +841,10 @@ class AsyncSession:
         """The same, but refuses another life of the id."""
         record = await self.get()
         if created_at is not None and created_at != record["created_at"]:
-            raise core.other_life(f"GET {session_path(self.id)}", created_at)
+            # The server also recognizes a time that has lost its microseconds.
+            page = await self.events(cursor=record["last_seq"], limit=1, created_at=created_at)
+            if page["created_at"] != record["created_at"]:
+                raise core.other_life(f"GET {session_path(self.id)}", created_at)
         return record
 
     async def update(self, **changes: Unpack[t.SessionChange]) -> t.Session:

@@ -830,7 +830,10 @@ class Session:
         """The same, but refuses another life of the id."""
         record = self.get()
         if created_at is not None and created_at != record["created_at"]:
-            raise core.other_life(f"GET {session_path(self.id)}", created_at)
+            # The server also recognizes a time that has lost its microseconds.
+            page = self.events(cursor=record["last_seq"], limit=1, created_at=created_at)
+            if page["created_at"] != record["created_at"]:
+                raise core.other_life(f"GET {session_path(self.id)}", created_at)
         return record
 
     def update(self, **changes: Unpack[t.SessionChange]) -> t.Session:

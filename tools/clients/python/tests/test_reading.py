@@ -177,6 +177,13 @@ def test_a_stored_cursor_of_another_life_is_refused(chat: Session, shared_server
         next(chat.follow(3, created_at=life))
 
 
+def test_a_time_in_milliseconds_names_its_life(chat: Session) -> None:
+    life = chat.get()["created_at"][:23] + "Z"
+    chat.close()
+    assert texts(chat.follow(1, created_at=life)) == ["old"]
+    assert list(chat.answer(2, created_at=life)) == []
+
+
 def test_a_follower_does_not_resume_in_another_life(chat: Session, gateway: Gateway, shared_server: Server) -> None:
     events = chat.follow()
     assert texts(islice(events, 2)) == ["old", "old"]

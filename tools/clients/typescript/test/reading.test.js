@@ -195,6 +195,14 @@ test("a stored cursor of another life is refused", async () => {
   await assert.rejects(take(chat.follow({ cursor: 3, createdAt })), invalidated)
 })
 
+test("a time that has passed through a Date names its life", async () => {
+  const chat = await begin()
+  const createdAt = new Date((await chat.get()).created_at).toISOString()
+  assert.deepEqual(texts(await take(chat.follow({ cursor: 1, createdAt }), 1)), ["old"])
+  await chat.close()
+  assert.deepEqual(await take(chat.answer({ since: 2, createdAt })), [])
+})
+
 test("a follower does not resume in another life", async context => {
   const net = await network(context, server.port)
   const chat = await begin(undefined, net.url)

@@ -101,10 +101,7 @@ impl Restore {
     /// About how many bytes of memory it uses besides its fixed part.
     pub fn bytes(&self) -> usize {
         match &self.step {
-            RestoreStep::Part(restored) => {
-                let RestoredPart { part, extras, tenant_id, .. } = &**restored;
-                size_of::<RestoredPart>() + part.bytes() + extras.bytes() + tenant_id.len()
-            }
+            RestoreStep::Part(restored) => restored.bytes(),
             RestoreStep::EndRun(CutRun { session, worker, on_lost, .. }) => {
                 let texts = [worker, on_lost].into_iter().flatten().map(|text| text.len());
                 session.as_str().len() + texts.sum::<usize>()
@@ -150,6 +147,11 @@ impl ArchivedRestore {
 }
 
 impl RestoredPart {
+    /// About how many bytes of memory it uses.
+    pub fn bytes(&self) -> usize {
+        size_of::<RestoredPart>() + self.part.bytes() + self.extras.bytes() + self.tenant_id.len()
+    }
+
     /// # Errors
     /// Why a server refuses the part.
     pub fn check(&self, created_at: Micros) -> Result<(), String> {

@@ -320,13 +320,15 @@ fn no_changed_record_harms_a_replica() {
 }
 
 #[test]
-fn a_session_with_too_much_state_has_no_record() {
+fn a_session_with_too_much_state_has_a_partial_record_that_no_command_takes() {
     let mut world = world();
     world.create("s");
     let slot = world.shard.machine.sessions.find("s").unwrap();
     let title = "x".repeat(SESSION_RECORD_BYTES_MAX);
     world.shard.machine.sessions.get_mut(slot).title = Some(title.into());
-    assert_eq!(world.archiver_row("s").record, None);
+    let record = world.archiver_row("s").record.unwrap();
+    assert_eq!(SessionRecord::read_archived(&record).unwrap().row().title, None);
+    assert!(SessionRecord::is_partial(&record) && SessionRecord::read(&record).is_err());
 }
 
 #[test]

@@ -4,17 +4,15 @@
 
 use std::collections::VecDeque;
 
-use model::context::{Config, Kind, Message, PartTypes, Policy};
+use model::context::{Config, Kind, Message, PartTypeSet, PartTypes};
 use model::history::{ContextState, ImportedContext, WindowEntry};
 use model::ids::Seq;
 use model::json::Json;
-use model::limits::{PART_TYPE_BYTES_MAX, WINDOW_ENTRIES_MAX};
+use model::limits::WINDOW_ENTRIES_MAX;
 use model::redaction::is_redacted;
 use serde::Deserialize;
 use shard::ContextReplay;
 
-/// A budget that no window reaches.
-const BUDGET: u64 = u32::MAX as u64;
 /// The message parts that the policy skips by default.
 const SKIPPED: [&str; 2] = ["tool", "reasoning"];
 
@@ -49,19 +47,13 @@ struct MessageEvent<'a> {
 #[derive(Deserialize)]
 struct Payload<'a> {
     #[serde(borrow)]
-    parts: Vec<Part<'a>>,
+    parts: Json<'a>,
     token_count: u32,
     version: u64,
     /// Only contexts have a window.
     window_tokens: Option<u64>,
     /// The oldest message that stayed in the window after this message was compacted into it.
     window_from: Option<u64>,
-}
-
-#[derive(Deserialize)]
-struct Part<'a> {
-    #[serde(borrow, rename = "type")]
-    kind: Option<Json<'a>>,
 }
 
 /// A message, and the information about its context in its payload.
@@ -78,7 +70,7 @@ fn message(json: &str) -> Option<(Message, Payload<'_>)> {
         payload: given.into(),
         metadata: event.metadata.text().into(),
         tokens: payload.token_count,
-        part_types: part_types(&payload.parts),
+        part_types: part_types(payload.parts)?,
         expected_version: None,
     };
     Some((message, payload))
@@ -161,37 +153,21 @@ impl Reconstructed {
 
     /// The messages do not contain the budget, so nothing is compacted before one is set again.
     fn state(&self) -> ContextState {
-        let config = Config {
-            token_budget: BUDGET,
-            trigger_ratio: "1".into(),
-            trigger: BUDGET,
-            policy: Policy::Manual,
-            policy_json: r#"{"strategy":"manual","config":{}}"#.into(),
-        };
         let context = ImportedContext {
             tombstoned: false,
             version: self.version,
-            config: (self.kind == Kind::Context).then_some(config),
+            config: (self.kind == Kind::Context).then(Config::unbounded),
             compacted: None,
         };
         ContextState { kind: self.kind, context, window: self.window.iter().cloned().collect() }
     }
 }
 
-/// The distinct types of a message's parts, in the server's form.
-fn part_types(parts: &[Part<'_>]) -> PartTypes {
-    let (mut others, mut has_text) = (Vec::<Box<str>>::new(), false);
-    for part in parts {
-        let Some(kind) = part.kind.and_then(Json::as_str) else { continue };
-        let kind = &kind[..kind.floor_char_boundary(PART_TYPE_BYTES_MAX)];
-        has_text |= kind == "text";
-        if kind != "text" && !others.iter().any(|known| **known == *kind) {
-            others.push(kind.into());
-        }
+/// The distinct types of a message's parts. A client wrote the parts, so a name may be repeated.
+fn part_types(parts: Json<'_>) -> Option<PartTypes> {
+    let mut types = PartTypeSet::default();
+    for kind in parts.as_array()?.into_iter().filter_map(|part| part.get("type")?.as_str()) {
+        types.add(&kind);
     }
-    if has_text && others.is_empty() {
-        return PartTypes::Text;
-    }
-    others.extend(has_text.then(|| "text".into()));
-    PartTypes::Listed(others)
+    Some(types.into())
 }

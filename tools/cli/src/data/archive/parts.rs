@@ -100,5 +100,9 @@ fn begin(archived: &ArchivedSession<'_>, recorded: Option<Recorded>) -> Result<R
         Some(context) => Some(Messages::from_state(context, last)),
         None => newest.as_deref().and_then(Messages::from_last),
     };
-    Ok(Replay::new(archived.state(newest.as_deref())?, messages))
+    let mut state = archived.state(newest.as_deref())?;
+    if let Some(partial) = archived.partial_record() {
+        state.take_partial(&partial, last);
+    }
+    Ok(Replay::new(state, messages))
 }

@@ -84,7 +84,7 @@ fn check(browser: &Browser, row: &SessionRow, progress: &Progress) -> (u64, Vec<
         None => find_gaps(browser, row),
     };
     let record = browser.record(&row.id).map_err(|error| error.to_string()).and_then(|record| {
-        record.map_or(Ok(()), |(_, bytes)| SessionRecord::read(&bytes).map(drop))
+        record.map_or(Ok(()), |(_, bytes)| SessionRecord::read_archived(&bytes).map(drop))
     });
     let others = browser.verify(&row.id).unwrap_or_else(|error| vec![error.to_string()]);
     for fault in record.err().into_iter().chain(others) {

@@ -6,6 +6,7 @@ use model::expiry::Expiry;
 use model::history::{ContextState, Import, ImportedSession, OptionalFields};
 use model::ids::Seq;
 use model::life::Life;
+use shard::record::SessionRecord;
 
 use super::{PIECE_BYTES, Recorded, Replay, SessionState};
 use crate::data::archive::messages::Messages;
@@ -57,17 +58,27 @@ impl<'a> ArchivedSession<'a> {
 
     /// Its record, if the archive has one. It may count events that the archive lacks.
     pub(crate) fn recorded(&self) -> Result<Option<Recorded>, String> {
-        let recorded = match &self.record {
-            Some(bytes) => Some(Recorded::read(bytes)?),
-            None => {
-                let record = self.browser.record(&self.row.id).map_err(reason)?;
-                record.map(|it| Recorded::read(&it.1)).transpose()?
-            }
-        };
+        let bytes = self.record_bytes()?.filter(|bytes| !SessionRecord::is_partial(bytes));
+        let recorded = bytes.map(|bytes| Recorded::read(&bytes)).transpose()?;
         Ok(recorded.filter(|Recorded { state, .. }| {
             let life = (state.made().created_at, state.extras.generation);
             life == (self.row.created_at.0, self.generation)
         }))
+    }
+
+    /// Its partial record, if the archive has one that can be read.
+    pub(crate) fn partial_record(&self) -> Option<SessionRecord> {
+        let bytes = self.record_bytes().ok()?.filter(|bytes| SessionRecord::is_partial(bytes))?;
+        let record = SessionRecord::read_archived(&bytes).ok()?;
+        let life = (record.row().created_at, record.generation());
+        (life == (self.row.created_at, self.generation)).then_some(record)
+    }
+
+    fn record_bytes(&self) -> Result<Option<Box<[u8]>>, String> {
+        match &self.record {
+            Some(bytes) => Ok(Some(bytes.clone())),
+            None => Ok(self.browser.record(&self.row.id).map_err(reason)?.map(|(_, bytes)| bytes)),
+        }
     }
 
     /// Prepares an earlier state of this session for the archive's later events, and gives it the

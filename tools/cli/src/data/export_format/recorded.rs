@@ -23,6 +23,7 @@ impl Recorded {
         let row = record.row();
         let state = SessionState {
             on_lost: record.on_lost(),
+            redacted: record.redacted(),
             record: Some(bytes.into()),
             ..SessionState::new(record.state(), record.extras(), row.expires_at)
         };

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use archive::{Members, Recognized};
 use model::history::{ContextState, ImportedDedupe, ImportedWindow};
 use model::ids::{Micros, Seq};
-use model::limits::{IDEMPOTENCY_KEYS_PER_SESSION, PRODUCERS_PER_SESSION};
-use serde::Deserialize;
-use serde::de::IgnoredAny;
+use model::json::Json;
+use model::limits::{
+    IDEMPOTENCY_KEYS_PER_SESSION, PRODUCERS_PER_SESSION, REMEMBERED_BYTES_PER_SESSION,
+};
+use model::redaction::is_redacted;
 
 use super::SessionState;
 use crate::data::archive::messages::Messages;
@@ -22,16 +24,6 @@ pub(crate) struct Replay {
 }
 
 type Table = BTreeMap<Box<str>, ImportedDedupe>;
-
-#[derive(Deserialize)]
-struct EventMetadata {
-    metadata: RunMember,
-}
-
-#[derive(Deserialize)]
-struct RunMember {
-    starcite_run: Option<IgnoredAny>,
-}
 
 impl Replay {
     /// `messages` is set for contexts and conversations.
@@ -53,6 +45,13 @@ impl Replay {
         self.state.record = None;
         let (rest, at) = (&mut self.state.rest, event.at().map_err(wrong)?);
         (rest.first, rest.last_at) = (seq.next().0, rest.last_at.max(at.0));
+        if is_redacted(json.as_bytes()) && !self.state.redacted.ranges.contains(seq) {
+            // A redaction is a change of the row.
+            let changed_at = at.max(Micros(self.state.made().updated_at));
+            let redacted = &mut self.state.redacted;
+            redacted.ranges.add(seq, seq);
+            redacted.at = redacted.at.max(changed_at);
+        }
         match event.recognized().map_err(wrong)? {
             // A producer in a run counts for that run alone.
             Some(Recognized::Producer(known)) if !is_in_run(json) => {
@@ -89,13 +88,19 @@ impl Replay {
 }
 
 fn is_in_run(json: &str) -> bool {
-    let event = || serde_json::from_str::<EventMetadata>(json);
-    json.contains("\"starcite_run\"") && event().is_ok_and(|it| it.metadata.starcite_run.is_some())
+    let run = || Json::parse(json).ok()?.get("metadata")?.get("starcite_run");
+    json.contains("\"starcite_run\"") && run().is_some_and(|run| !run.is_null())
 }
 
-/// The entries with the newest events, up to the number that a session keeps.
+/// The entries with the newest events, up to the number and the bytes that a session keeps.
 fn newest(table: &Table, limit: usize) -> Vec<ImportedDedupe> {
     let mut known: Vec<&ImportedDedupe> = table.values().collect();
     known.sort_unstable_by_key(|known| std::cmp::Reverse(known.seq));
-    known.into_iter().take(limit).cloned().collect()
+    let mut bytes = 0;
+    let kept = known.into_iter().take(limit).take_while(|known| {
+        let is_newest = bytes == 0;
+        bytes += known.name.len();
+        is_newest || bytes <= REMEMBERED_BYTES_PER_SESSION
+    });
+    kept.cloned().collect()
 }

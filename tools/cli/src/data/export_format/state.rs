@@ -8,6 +8,7 @@ use model::history::{Import, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
 use model::redaction::ANY_CONTENT;
 use model::run::RunId;
+use shard::record::{Redacted, SessionRecord};
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
@@ -20,6 +21,7 @@ pub(crate) struct SessionState {
     pub(crate) ttl_from: Micros,
     /// The active run and its `on_lost`, as members of an event.
     pub(crate) on_lost: Option<(RunId, Box<str>)>,
+    pub(crate) redacted: Redacted,
     /// The record of exactly this state. It also has runs and what streams need.
     pub(crate) record: Option<Box<[u8]>>,
 }
@@ -32,8 +34,14 @@ impl SessionState {
         extras: OptionalFields,
         expires_at: Option<Micros>,
     ) -> SessionState {
-        let mut state =
-            SessionState { rest, extras, ttl_from: Micros(0), on_lost: None, record: None };
+        let mut state = SessionState {
+            rest,
+            extras,
+            ttl_from: Micros(0),
+            on_lost: None,
+            redacted: Redacted::default(),
+            record: None,
+        };
         let made = state.made();
         // The last change may have set the ttl, and no session may expire early.
         let latest = if made.version == 1 { made.created_at } else { made.updated_at };
@@ -75,6 +83,19 @@ impl SessionState {
         (self.extras.expiry, self.ttl_from) = (later.extras.expiry, later.ttl_from.max(own));
     }
 
+    /// Takes what an archive cannot tell from events and rows. The archive has the events up to
+    /// `last`, and the record may count more.
+    pub(crate) fn take_partial(&mut self, record: &SessionRecord, last: Seq) {
+        let OptionalFields { stream, mut epochs, .. } = record.extras();
+        let mut batches = record.state().batches;
+        for table in [&mut epochs, &mut batches] {
+            table.retain(|known| known.seq <= last.0);
+        }
+        (self.extras.epochs, self.rest.batches) = (epochs, batches);
+        self.extras.stream = stream;
+        self.redacted = record.redacted();
+    }
+
     /// Drops what it knows of events that were redacted later.
     pub(crate) fn mask(&mut self, redactions: &Redactions) {
         let later = redactions.after_state(self.last_seq(), Micros(self.made().updated_at));
@@ -86,7 +107,8 @@ impl SessionState {
 
     /// Drops what it knows of the events after `last`, so that their retries are no duplicates.
     pub(crate) fn truncate(&mut self, last: Seq) {
-        let SessionState { rest, extras, on_lost, record, ttl_from: _ } = self;
+        let SessionState { rest, extras, on_lost, redacted, record, ttl_from: _ } = self;
+        redacted.ranges = redacted.ranges.within(Seq(1), last);
         (*on_lost, *record) = (None, None);
         rest.first = last.next().0;
         // A batch may have events on both sides.

@@ -3,9 +3,11 @@
 
 use archive::Redactions;
 use model::history::{
-    CutRun, Import, ImportedDedupe, ImportedWindow, RestoredPart, RunEvent, WindowEntry,
+    CutRun, Import, ImportedDedupe, ImportedWindow, OptionalFields, RestoredPart, RunEvent,
+    WindowEntry,
 };
 use model::ids::{Micros, Seq, SessionId};
+use model::life::Life;
 
 use crate::data::export_format::{
     PIECE_BYTES, PIECE_EVENTS, SessionState, empty_part, mask_tables,
@@ -38,7 +40,7 @@ impl Part {
 
     /// About how many bytes are sent for it.
     pub(super) fn bytes(&self) -> usize {
-        self.restored.part.bytes() + self.record.as_ref().map_or(0, |record| record.len())
+        self.restored.bytes() + self.record.as_ref().map_or(0, |record| record.len())
     }
 
     pub(crate) fn followed_by(self, record: Option<Box<[u8]>>) -> Part {
@@ -136,13 +138,15 @@ impl Splitter {
         let bare = Import { made: self.state.rest.made.clone(), ..follows.clone() };
         let rest = std::mem::replace(&mut self.state.rest, bare.clone());
         let mut parts = Vec::new();
-        if self.bytes + rest.bytes() <= PART_BYTES {
+        let redacted = self.record_of_redacted();
+        if redacted.is_none() && self.bytes + rest.bytes() + self.state.extras.bytes() <= PART_BYTES
+        {
             let (first, events) = (self.part.first, std::mem::take(&mut self.part.events));
             parts.push(self.ready(Import { first, events, ..rest }));
         } else {
             parts.push(self.cut());
-            let size = |known: &ImportedDedupe| size_of_val(known) + known.name.len();
-            let mut others = vec![bare];
+            parts.push(self.ready(bare).followed_by(redacted));
+            let (size, mut others) = (ImportedDedupe::bytes, Vec::new());
             for producers in pieces(rest.producers, size) {
                 others.push(Import { producers, ..follows.clone() });
             }
@@ -165,12 +169,25 @@ impl Splitter {
         parts
     }
 
+    /// What gives the session its redacted ranges, unless it has a record of its own.
+    fn record_of_redacted(&self) -> Option<Box<[u8]>> {
+        let SessionState { rest, redacted, record: None, .. } = &self.state else { return None };
+        let created_at = Micros(self.state.made().created_at);
+        redacted.record(&Life { session: rest.session.clone(), created_at }, rest.kind)
+    }
+
     fn ready(&mut self, part: Import) -> Part {
         let (state, is_first) = (&self.state, std::mem::take(&mut self.is_first));
         let made = state.made();
+        // The epochs may fill a request, and the server reads them only in the last part.
+        let extras = if part.is_last {
+            state.extras.clone()
+        } else {
+            OptionalFields { generation: state.extras.generation, ..OptionalFields::default() }
+        };
         let restored = RestoredPart {
             part,
-            extras: state.extras.clone(),
+            extras,
             tenant_id: made.creator.tenant_id.clone(),
             updated_at: Micros(made.updated_at),
             ttl_from: state.ttl_from,

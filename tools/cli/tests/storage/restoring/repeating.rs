@@ -14,7 +14,7 @@ use crate::harness::tokens::{event, with};
 use crate::harness::wait::until;
 
 /// Only a file of settings names the server.
-fn repeat(server: &Server, flag: &str, lines: &[Value]) -> Ended {
+pub(super) fn repeat(server: &Server, flag: &str, lines: &[Value]) -> Ended {
     let write = |name, text: String| fs::write(server.directory().join(name), text).unwrap();
     write("settings", format!("STARCITE_DATA_DIR={}", server.data().display()));
     write("list", Vec::from_iter(lines.iter().map(Value::to_string)).join("\n"));

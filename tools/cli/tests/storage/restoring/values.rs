@@ -20,7 +20,7 @@ pub(super) fn without_digests(export: &str) -> String {
 }
 
 /// An export that a person wrote: one session with these further members, and one event.
-fn by_hand(id: &str, members: &Value, at: &Value) -> String {
+pub(super) fn by_hand(id: &str, members: &Value, at: &Value) -> String {
     let mut session = json!({
         "id": id, "kind": "session", "metadata": {}, "version": 1, "archived": false,
         "creator": {"tenant_id": "service", "id": "service", "type": "service"},

@@ -230,6 +230,9 @@ export class Session extends Writer {
   async #getLife({ createdAt, signal }) {
     const record = await this.get({ signal })
     if ((createdAt ?? record.created_at) === record.created_at) return record
+    // The server also recognizes a time that has lost its microseconds.
+    const page = await this.#page({ createdAt, cursor: record.last_seq, limit: 1, signal })
+    if (page.created_at === record.created_at) return record
     const message = `The session created at ${createdAt} is gone, and another has its id: read that from 0`
     const more = { status: 409, details: { next_cursor: 0 } }
     throw new StarciteError("resume_invalidated", message, `GET ${this._path}`, more)
