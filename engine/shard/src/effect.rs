@@ -209,8 +209,8 @@ pub enum DiskOp {
     ArchiveErase(ArchiveErase),
 }
 
-/// Blocks in a chunk whose sessions were deleted or have left the node. They are overwritten with
-/// zeros, durably, and their space is freed.
+/// Blocks in a chunk that were evicted, or whose sessions were deleted or have left the node. They
+/// are overwritten with zeros, durably, and their space is freed.
 #[derive(Debug)]
 pub struct EraseBlocks {
     /// The chunk. It may be gone by now.
@@ -222,14 +222,19 @@ pub struct EraseBlocks {
     pub placement: Placement,
     /// Offsets of blocks that belong to later sessions with the same ids.
     pub kept: BTreeSet<u64>,
-    /// If the file is a table, the values to overwrite. No other field counts then.
+    /// The values of a table, or the evicted blocks of a chunk. With any, no other field counts.
     pub values: Vec<Range<u64>>,
 }
 
 impl EraseBlocks {
-    pub(crate) fn of_table(file: FileName, values: Vec<Range<u64>>, placement: Placement) -> Self {
+    pub(crate) fn at_places(file: FileName, values: Vec<Range<u64>>, placement: Placement) -> Self {
         let (sessions, ranges, kept) = Default::default();
         EraseBlocks { file, sessions, ranges, placement, kept, values }
+    }
+
+    /// Whether only the space of the blocks is wanted, and their content may stay.
+    pub fn are_evicted(&self) -> bool {
+        matches!(self.file, FileName::Chunk(_)) && !self.values.is_empty()
     }
 
     /// Whether the blocks of a session are erased, except those that are kept.

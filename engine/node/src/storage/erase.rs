@@ -51,8 +51,8 @@ fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<Erased> {
     if !parts.is_empty() {
         match file.metadata()?.nlink() {
             1 => overwrite(&file, &parts)?,
-            // These blocks were evicted, and only their space is wanted. A copy would take more.
-            _ if matches!(blocks.file, FileName::Chunk(_)) && !blocks.values.is_empty() => {}
+            // A copy would take space instead of freeing any.
+            _ if blocks.are_evicted() => {}
             _ => overwrite_copy(&file, dir, blocks.file, &parts)?,
         }
     }

@@ -60,5 +60,5 @@ fn values_cannot_be_overwritten_during_a_merge() {
     let mut world = World::new(1, 1 << 20);
     let (files, placement) = (&mut world.shard.files, world.shard.options.placement);
     let _tokens = [Merge, Values].map(|lock| files.locks.acquire(lock));
-    files.erase(EraseBlocks::of_table(FileName::Table(70), Vec::new(), placement));
+    files.erase(EraseBlocks::at_places(FileName::Table(70), Vec::new(), placement));
 }

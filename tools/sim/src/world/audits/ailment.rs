@@ -2,6 +2,7 @@
 //! finish beside it, at most one detection time later. No other fault happens meanwhile, since a
 //! timeout or an election could end a wait by accident.
 
+mod clocks;
 mod duties;
 mod pair;
 
@@ -74,6 +75,9 @@ impl World {
         self.run_until(self.now() + 3 * SECOND);
         if let Some(second) = second {
             return self.endure_pair(patient, second, drains);
+        }
+        if ailment == Ailment::WrongClock {
+            self.endure_undetected_clocks(patient)?;
         }
         let chats = self.begin_runs(patient)?;
 

@@ -227,7 +227,7 @@ impl Sweep {
                 for (chunk, mut places) in std::mem::take(&mut self.vacated) {
                     places.sort_unstable_by_key(|place| place.start);
                     let (file, placement) = (FileName::Chunk(chunk), parts.options.placement);
-                    parts.files.retire_blocks(EraseBlocks::of_table(file, places, placement));
+                    parts.files.retire_blocks(EraseBlocks::at_places(file, places, placement));
                 }
                 return Progress::Complete;
             }

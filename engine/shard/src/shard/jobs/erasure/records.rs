@@ -81,7 +81,7 @@ impl Pass {
             };
             let mut older = parts.machine.residency.tables.files.iter().rev().skip(1);
             assert!(older.any(|it| it.file() == file), "a newer table overrides the values");
-            parts.files.erase(EraseBlocks::of_table(file, values, parts.options.placement));
+            parts.files.erase(EraseBlocks::at_places(file, values, parts.options.placement));
             self.step = Step::Table;
             return Next::Idle;
         }

@@ -263,7 +263,7 @@ impl World {
         self.finishes(patient, 0, &what, |world| world.is_carried_out(command))
     }
 
-    fn row_of(&mut self, chat: &SessionId) -> Option<Box<SessionRow>> {
+    pub(super) fn row_of(&mut self, chat: &SessionId) -> Option<Box<SessionRow>> {
         match self.ask_leader(Query::Session(chat.clone())) {
             Some(Reply::Session(row)) => Some(row),
             _ => None,
@@ -271,7 +271,7 @@ impl World {
     }
 }
 
-fn names(prefix: &str) -> Vec<SessionId> {
+pub(super) fn names(prefix: &str) -> Vec<SessionId> {
     let name = |number| SessionId::new(format!("{prefix}-{number}")).expect("it is not empty");
     (0..CHATS).map(name).collect()
 }
