@@ -88,8 +88,8 @@ impl Restore {
         let (deletions, redactions) =
             repeat::read_checked_lists(&self.deletions, &self.redactions)?;
         let mut found = Vec::from_iter(redactions.into_iter().map(Erasure::Redaction));
-        found
-            .extend(deletions.into_iter().map(|line| Erasure::Deletion { line, generation: None }));
+        let listed = |line| Erasure::Deletion { line, generation: None };
+        found.extend(deletions.into_iter().map(listed));
         let sources = Source::open_all(&self.directories, &mut found)?;
 
         let console = self.server.console()?;
@@ -164,6 +164,9 @@ impl Run<'_> {
             None => self.complete(),
         };
         let runs_ended = runs_ended.map_err(unfinished)?;
+        if self.erasures.has_grown().map_err(unfinished)? {
+            return Err(unfinished(Failure::failed("another run has added erasures meanwhile")));
+        }
         let faults = self.account.faults(&self.erasures);
         self.target.open_gate().map_err(unfinished)?;
 

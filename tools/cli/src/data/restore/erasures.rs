@@ -113,6 +113,13 @@ impl<'a> Erasures<'a> {
         Ok(())
     }
 
+    /// Whether the journal has got erasures that this run does not apply.
+    pub(super) fn has_grown(&mut self) -> Result<bool, Failure> {
+        let known = self.journal.entries().len();
+        self.journal.read()?;
+        Ok(self.journal.entries().len() > known)
+    }
+
     /// The erasures that have failed.
     pub(super) fn faults(&self) -> Vec<String> {
         self.applied().faults.iter().cloned().collect()

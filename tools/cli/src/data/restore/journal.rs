@@ -73,7 +73,8 @@ impl<'a, T: Serialize + DeserializeOwned> Journal<'a, T> {
         self.target.ask(|console| console.append_to_journal(&self.name, &batch))
     }
 
-    fn read(&mut self) -> Result<(), Failure> {
+    /// Reads the entries that were added since the last call.
+    pub(super) fn read(&mut self) -> Result<(), Failure> {
         loop {
             let batches = self.target.ask(|console| console.journal(&self.name, self.cursor))?;
             if batches.is_empty() {
