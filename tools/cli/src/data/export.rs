@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use archive::Redactions;
 use clap::Args;
 use model::fork::BRIDGE_PREFIX;
-use model::ids::Seq;
+use model::ids::{Micros, Seq};
 use model::intent::is_private;
 use model::json::JsonBuf;
 use node::storage::offline::OfflineDir;
@@ -172,7 +172,9 @@ struct Printer<'a> {
 impl Printer<'_> {
     fn lack(&mut self, session: &StoredSession<'_>, why: &str) {
         let (created_at, last) = (session.life().created_at, Some(session.last_seq()));
-        self.exported.shortfalls.push(Shortfall::new(session.id, created_at, last, why));
+        let shortfall = Shortfall::new(session.id, created_at, last, why);
+        let last_at = (session.last_seq() > Seq(0)).then(|| Micros(session.state().last_at));
+        self.exported.shortfalls.push(Shortfall { last_at, ..shortfall });
     }
 
     fn line(&mut self, line: &Line) -> Result<(), Failure> {

@@ -5,6 +5,7 @@ mod both;
 mod chats;
 mod checking;
 mod deleted;
+mod everything;
 mod interrupted;
 mod metadata;
 mod milliseconds;
