@@ -1,35 +1,32 @@
 //! Patterns of paths: `*` stands for one segment, `**` for any number of them.
 
+/// Each append is compared with the pattern of every feed, so this allocates nothing.
 pub(super) fn matches(pattern: &str, path: &str) -> bool {
-    // Most paths differ in the first segment.
-    let first = pattern.split('/').next();
-    if !matches!(first, Some("*" | "**")) && first != path.split('/').next() {
-        return false;
-    }
-    let pattern: Vec<&str> = pattern.split('/').collect();
-    let path: Vec<&str> = path.split('/').collect();
-    let (mut at, mut next) = (0, 0);
-    // The last `**`, and the first segment that it does not stand for so far.
-    let mut tried: Option<(usize, usize)> = None;
-    while next < path.len() {
-        match pattern.get(at) {
-            Some(&"**") => {
-                tried = Some((at, next));
-                at += 1;
+    let (mut parts, mut segments) = (segments_of(pattern), segments_of(path));
+    // What follows the last `**`, and the segments that it does not stand for so far.
+    let mut tried = None;
+    loop {
+        let unmatched = segments.clone();
+        let Some(segment) = segments.next() else { return parts.all(|part| part == b"**") };
+        match parts.next() {
+            Some(b"**") => {
+                tried = Some((parts.clone(), unmatched.clone()));
+                segments = unmatched;
             }
-            Some(part) if *part == "*" || *part == path[next] => {
-                at += 1;
-                next += 1;
-            }
+            Some(part) if part == b"*" || part == segment => {}
             _ => {
                 // Let it stand for one segment more.
-                let Some((any, first)) = tried else { return false };
-                tried = Some((any, first + 1));
-                (at, next) = (any + 1, first + 1);
+                let Some((after_any, rest)) = &mut tried else { return false };
+                rest.next();
+                parts = after_any.clone();
+                segments = rest.clone();
             }
         }
     }
-    pattern[at..].iter().all(|part| *part == "**")
+}
+
+fn segments_of(path: &str) -> impl Iterator<Item = &[u8]> + Clone {
+    path.as_bytes().split(|byte| *byte == b'/')
 }
 
 /// What all matching paths begin with: whole segments without wildcards.
