@@ -295,9 +295,15 @@ impl Api<'_> {
         let Client { connection, shared, caller } = &self.client;
         let link = &connection.link;
         let permit = self.contexts.sockets.admit()?;
-        let live =
-            Live::new(&shared.gateway, caller, self.kind, reader.confirmation, Some(version))?
-                .with_watch(tail, events);
+        let live = Live::new(
+            &shared.gateway,
+            link,
+            caller,
+            self.kind,
+            reader.confirmation,
+            Some(version),
+        )?
+        .with_watch(tail, events);
         let stream = ContextStream::new(Rc::clone(shared), Rc::clone(link), live, view, permit);
         Ok(handshake.accept(connection, Allowance::READER, stream))
     }

@@ -104,6 +104,8 @@ pub(crate) struct Socket {
     reply_bytes: usize,
     /// The topic of the frame in progress.
     speaker: Option<u64>,
+    /// Its subject if the topic has ended since. That keeps the frame's events charged.
+    former_speaker: Option<Box<Subject>>,
     /// Topics with events that are encoded and not yet written.
     owed: BTreeSet<u64>,
     /// Topics that wait for a node that serves the session.
@@ -136,6 +138,7 @@ impl Socket {
             replies: VecDeque::new(),
             reply_bytes: 0,
             speaker: None,
+            former_speaker: None,
             owed: BTreeSet::new(),
             waiting: BTreeSet::new(),
             is_broken: false,
@@ -210,7 +213,7 @@ impl Socket {
     }
 
     fn messages(&self, kind: Kind, id: &str) -> Result<Subject, &'static str> {
-        MessageTopic::new(&self.shared, &self.caller, kind, id).map(Subject::Messages)
+        MessageTopic::new(&self.shared, &self.link, &self.caller, kind, id).map(Subject::Messages)
     }
 
     fn tail(&self, id: &str, payload: &str) -> Result<SessionTopic, &'static str> {
@@ -236,6 +239,9 @@ impl Socket {
         self.say((&topic.join_ref, &topic.join_ref), &topic.name, event, "{}");
         if topic.subject.is_open_tail() {
             self.shared.meters.of(&self.caller).tail_closed(why);
+        }
+        if self.speaker == Some(id) {
+            self.former_speaker = Some(Box::new(topic.subject));
         }
     }
 
@@ -334,6 +340,7 @@ impl Service for Socket {
 
     fn poll_frame(&mut self, cx: &mut Context<'_>, frame: &mut Frame) -> Poll<Result<(), End>> {
         self.speaker = None;
+        self.former_speaker = None;
         let now = self.link.now();
         if self.expires_at.is_some_and(|end| end <= now || self.link.denial().is_some()) {
             self.expire();

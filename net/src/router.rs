@@ -11,6 +11,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use http::headers::Summary;
 use http::headers::trace::{Trace, Traced};
+use http::link::Purpose;
 use http::origin::{self, Sender};
 use http::reply::Content;
 use http::server::{Listener, Server};
@@ -146,8 +147,9 @@ impl Handler for Router {
             method == Method::GET && summary.has_other_accept && sse::is_wanted(request.headers());
         exchange.is_stream = matches!(found, Ok(Found::Streams | Found::Subscriptions));
         // Open routes have no caller, and are not charged to the last one of their connection.
-        exchange.is_read =
-            method == Method::GET && !matches!(found, Ok(Found::Own(_) | Found::Operator(_)));
+        exchange.is_charged = !matches!(found, Ok(Found::Own(_) | Found::Operator(_)));
+        exchange.is_read = method == Method::GET && exchange.is_charged;
+        connection.link.set_purpose(purpose(&method, &found));
         let content = &mut exchange.content;
         // A foreign page passes its preflight, so that it can read why its request is refused.
         let handled = if method == Method::OPTIONS {
@@ -351,7 +353,9 @@ impl Router {
         let method = request.method().clone();
         let reply = async {
             let client = self.client(connection, &request, false).await?;
-            openai::routes::serve(client, &self.item_indexes, *request).await
+            let mut reply = openai::routes::serve(client, &self.item_indexes, *request).await?;
+            reply::charge(&mut reply, &connection.link)?;
+            Ok::<Reply, Problem>(reply)
         };
         reply.await.unwrap_or_else(|problem| openai::refusal(&problem, &method))
     }
@@ -405,6 +409,17 @@ impl Router {
             self.is_open.set(true);
         }
         Ok(())
+    }
+}
+
+#[inline]
+fn purpose(method: &Method, found: &Result<Found, Problem>) -> Purpose {
+    use native::routes::Operation::AppendEvents;
+    match found {
+        Ok(Found::Native(route)) if route.operation == AppendEvents => Purpose::Append,
+        _ if method.is_safe() => Purpose::Read,
+        Ok(Found::Streams) if method == Method::POST => Purpose::Append,
+        _ => Purpose::Change,
     }
 }
 

@@ -78,6 +78,14 @@ pub const BODY_BYTES_PER_SECOND: u64 = 32 * 1024;
 pub const BODIES_BYTES_MAX: usize = 16 * BODY_BYTES_MAX;
 /// A body up to this size is read even if other bodies have used up that room.
 pub const BODY_BYTES_SMALL: usize = 64 * 1024;
+/// Bytes of responses and tails that one core holds for its clients: some of the largest pages.
+pub const RESPONSES_BYTES_MAX: usize = 16 * PAGE_BYTES_MAX;
+/// Their [reserve](shares). Another caller of the same tenant gets half: a largest event fits.
+pub const RESPONSES_RESERVE_BYTES: usize = 4 * PAGE_BYTES_MAX;
+/// A connection may hold this much even if others have used up that budget.
+pub const RESPONSE_BYTES_SMALL: usize = 64 * 1024;
+/// Seconds that a client may read nothing while half of that budget is used, or the server stops.
+pub const READER_STALL_SECONDS: u64 = 5;
 /// Seconds that the HTTP layer waits for a shard's answer before it reports the outcome as unknown.
 pub const ANSWER_SECONDS: u64 = 10;
 /// Seconds that a blocked response may stall before its minimum rate applies.
@@ -690,6 +698,10 @@ pub const READ_AHEAD_BYTES_PER_SHARD: usize = 32 * 1024 * 1024;
 pub const READS_AHEAD_IN_FLIGHT_MAX: usize = 8;
 /// Reads of single blocks in flight in one shard.
 pub const READS_IN_FLIGHT_MAX: usize = 32;
+/// Bytes of those from which the read of a large event waits.
+pub const READS_IN_FLIGHT_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
+/// Bytes of large blocks from the archive that a shard's tails keep while they pass through them.
+pub const TAIL_BLOCKS_BYTES_MAX: usize = 2 * ARCHIVE_OBJECT_BYTES_MAX;
 
 /// Events in one object of the archive, by their seqs. Existing buckets depend on it.
 pub const ARCHIVE_OBJECT_EVENTS: u64 = 256;

@@ -141,6 +141,8 @@ metrics! {
         "Tails ended, by reason.";
     Connections "starcite_connections" Gauge, Count, ["core"],
         "Connections open, tails included; a stream of HTTP/2 counts as one.";
+    ResponseBytes "starcite_memory_layout_response_bytes" Gauge, Bytes, ["core"],
+        "Bytes of large responses and tails that their clients have not received yet.";
     ConnectionsRefused "starcite_connections_refused_total" Counter, Count, ["core"],
         "Connections refused with 503 because too many were open.";
     CallerRefusals "starcite_caller_refusals_total" Counter, Count, ["tenant_id", "reason"],
@@ -271,7 +273,7 @@ metrics! {
     RequestBytesWaiting "starcite_request_bytes_waiting" Gauge, Bytes, ["shard"],
         "Bytes of the requests in flight at the shard.";
     QueueRefusals "starcite_queue_refusals_total" Counter, Count, ["core", "queue"],
-        "Requests refused because a queue was full: inbox of a shard, mesh between cores, body budget, responses and tails for other nodes' clients.";
+        "Requests refused because a queue was full: inbox of a shard, mesh between cores, budgets for bodies and for responses, replies and tails for other nodes' clients.";
     CoreMessages "starcite_core_messages_total" Counter, Count, ["core", "kind"],
         "Messages that the core received from the node's other cores: client for requests, responses and tails, or raft.";
     // Cluster.

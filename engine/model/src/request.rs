@@ -5,6 +5,7 @@
 
 mod attempt;
 pub mod call;
+mod memory;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -19,6 +20,7 @@ use crate::reconcile::Reconcile;
 use crate::run::{AppendWith, RunId};
 
 pub use attempt::{Attempt, AttemptState, LeaderTerm};
+pub use memory::{ReplyMemory, TailMemory};
 
 /// Bytes of memory for a request, besides the parts whose length a client chooses.
 pub(crate) const FIXED_BYTES: usize = 256;
@@ -42,6 +44,8 @@ pub struct Request {
     /// Whether the receiving process answered the previous step of the same read. The query then
     /// needs no heartbeat round.
     pub is_confirmed: bool,
+    /// Set for a client's read. A shard refuses a large reply that would exceed it.
+    pub memory: Option<ReplyMemory>,
 }
 
 /// A command or a query.
@@ -263,6 +267,7 @@ impl From<What> for Request {
             created_at: None,
             attempt: None,
             is_confirmed: false,
+            memory: None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! TCP sockets of one core. They are non-blocking: an operation is tried first, and if it would
 //! block, the task waits for the `reactor`.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice, Write};
 use std::net::{self, Shutdown, SocketAddr};
@@ -24,6 +25,9 @@ use crate::run_queue;
 
 /// Length of the kernel's accept queue.
 const BACKLOG: i32 = 1024;
+/// Connections that a listener accepts before the core's other tasks run. A busy core has few turns
+/// in a second, so one for each turn would let the kernel's queue overflow.
+const ACCEPTS_PER_TURN: u32 = 32;
 
 /// The index of a network device that does not exist.
 const NO_DEVICE: NonZeroU32 = NonZeroU32::new(i32::MAX.cast_unsigned()).expect("it is not zero");
@@ -34,6 +38,7 @@ const NO_DEVICE: NonZeroU32 = NonZeroU32::new(i32::MAX.cast_unsigned()).expect("
 pub struct TcpListener {
     registration: Registration,
     listener: net::TcpListener,
+    accepts: Cell<u32>,
 }
 
 impl TcpListener {
@@ -45,7 +50,7 @@ impl TcpListener {
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let socket = listening(address, flags)?;
         let registration = Reactor::here().watch_listener(&socket)?;
-        Ok(TcpListener { listener: socket.into(), registration })
+        Ok(TcpListener { listener: socket.into(), registration, accepts: Cell::new(0) })
     }
 
     /// Accepts the next connection.
@@ -54,7 +59,10 @@ impl TcpListener {
     /// Those of accept; most of them are temporary.
     pub async fn accept(&self) -> io::Result<TcpStream> {
         // Many new connections must not delay those that are already served.
-        futures_lite::future::yield_now().await;
+        self.accepts.update(|count| (count + 1) % ACCEPTS_PER_TURN);
+        if self.accepts.get() == 0 {
+            futures_lite::future::yield_now().await;
+        }
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let accept = || Ok(accept_with(&self.listener, flags)?);
         let accepted = poll_fn(|cx| self.registration.poll_read(cx, accept)).await?;

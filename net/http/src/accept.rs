@@ -84,7 +84,10 @@ async fn sweep(server: Rc<Server>) {
         if server.level_in_reserve(0).is_some() {
             server.links.dismiss_anonymous(now);
         }
+        server.links.watch_readers(now, server.draining());
         server.links.sweep(now);
+        server.meters.response_bytes.set(server.links.charged_bytes() as f64);
+        server.meters.responses_refused.increment(server.links.take_refusals());
     }
 }
 
@@ -142,12 +145,7 @@ async fn close(handler: &Rc<impl Handler>, listener: TcpListener) {
 fn admit(handler: &Rc<impl Handler>, stream: TcpStream, listener: Listener) {
     let server = handler.server();
     if server.make_room(listener) {
-        runtime::rt::spawn_local(serve_one(
-            Rc::clone(handler),
-            Arrival::Accepted(stream),
-            listener,
-        ));
-        return;
+        return spawn(handler, Arrival::Accepted(stream), listener);
     }
     server.count_refusal(listener);
     if server.refusing.get() < REFUSING_MAX {
@@ -161,8 +159,14 @@ async fn take_moved(handler: &Rc<impl Handler>) {
     loop {
         let (stream, state) = handler.server().gateway.moved_here().await;
         let arrival = Arrival::Moved(Wire::from_parts(stream, state));
-        runtime::rt::spawn_local(serve_one(Rc::clone(handler), arrival, Listener::Public));
+        spawn(handler, arrival, Listener::Public);
     }
+}
+
+/// Counts a connection at once, since further ones are admitted before its task runs.
+fn spawn(handler: &Rc<impl Handler>, arrival: Arrival, listener: Listener) {
+    let (counted, link) = CountedConnection::take(handler.server(), listener);
+    runtime::rt::spawn_local(serve_one(Rc::clone(handler), arrival, listener, counted, link));
 }
 
 /// Drains the client connections: requests in progress are answered, tails closed, idle connections
@@ -317,9 +321,14 @@ async fn prepare<H: Handler>(
 }
 
 /// Serves a connection until it closes, or until it moves to another core.
-async fn serve_one<H: Handler>(handler: Rc<H>, arrival: Arrival, listener: Listener) {
+async fn serve_one<H: Handler>(
+    handler: Rc<H>,
+    arrival: Arrival,
+    listener: Listener,
+    counted: CountedConnection,
+    link: Rc<Link>,
+) {
     let server = handler.server();
-    let (counted, link) = CountedConnection::take(server, listener);
     if listener == Listener::Public {
         link.await_token(Instant::now());
     }

@@ -18,7 +18,7 @@ use model::limits::COMPRESSORS_PER_CORE;
 use runtime::reactor;
 
 use crate::headers::items;
-use crate::link::Link;
+use crate::link::{Hold, Link};
 use crate::reply::{Body, Reply, StreamedBody};
 
 /// Shorter answers are sent as they are: with them most of the time would go into clearing a
@@ -77,16 +77,12 @@ pub(crate) fn compressed<B>(
         return reply;
     }
     let Some(idle) = compressors.admit() else { return reply };
-    let pieces = match std::mem::take(reply.body_mut()) {
-        Body::Piece(piece) => piece.into_iter().collect(),
-        Body::Whole { pieces, .. } => pieces,
-        Body::Streamed(_) => unreachable!("it has no length"),
-    };
+    let (pieces, hold) = std::mem::take(reply.body_mut()).into_pieces();
     let encoder = idle.borrow_mut().pop();
     // This turn has built the response, so the first part waits for the next one.
     link.may_work();
     let link = Rc::clone(link);
-    let body = CompressedBody { pieces, encoder, crc: Crc::new(), link, idle };
+    let body = CompressedBody { pieces, _hold: hold, encoder, crc: Crc::new(), link, idle };
     *reply.body_mut() = Body::Streamed(Box::new(body));
     reply.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     reply.headers_mut().insert(VARY, HeaderValue::from_static("accept-encoding"));
@@ -125,6 +121,7 @@ fn weight(parameter: &[u8]) -> f32 {
 struct CompressedBody {
     /// What is not compressed yet.
     pieces: VecDeque<Bytes>,
+    _hold: Option<Hold>,
     /// `None` until it is created, and once all is compressed.
     encoder: Option<Encoder>,
     crc: Crc,

@@ -23,7 +23,7 @@ use h2::Reason;
 use h2::server::{Builder, Connection as Protocol};
 use model::limits::{
     HEAD_BYTES_MAX, HEADERS_MAX, HTTP2_COOKIES_MAX, HTTP2_RESETS_MAX, HTTP2_RESETS_SECONDS,
-    HTTP2_SEND_BYTES, HTTP2_STREAM_WINDOW_BYTES, HTTP2_STREAMS_MAX,
+    HTTP2_SEND_BYTES, HTTP2_STREAM_WINDOW_BYTES, HTTP2_STREAMS_MAX, READER_STALL_SECONDS,
 };
 use runtime::rt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -44,8 +44,8 @@ const ROUND_BYTES: usize = 128 * 1024;
 /// The window of a connection. Waiting streams cannot fill it. Their own windows bound the memory,
 /// since each counts as a connection.
 const WINDOW_BYTES: u32 = 1 << 30;
-/// How long a stop waits for a client that acknowledges nothing.
-const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a stop waits for a client that takes nothing.
+const STALL_TIMEOUT: Duration = Duration::from_secs(READER_STALL_SECONDS);
 /// The kernel does not announce that it has sent everything.
 const SEND_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -130,7 +130,7 @@ pub(crate) async fn serve(
     let is_stop = connection.server.draining() && matches!(ended, Ended::Done(_) | Ended::Unused);
     if is_stop && !has_all_responses && socket.undelivered().is_some() {
         let open_protocol = matches!(ended, Ended::Unused).then_some(&mut protocol);
-        return send_rest(open_protocol, socket).await;
+        return send_rest(open_protocol, socket, &batch).await;
     }
     ended
 }
@@ -141,11 +141,15 @@ pub(crate) async fn serve(
 async fn send_rest(
     mut protocol: Option<&mut Protocol<Transport, Bytes>>,
     socket: &Socket,
+    batch: &Batch,
 ) -> Ended {
     let (mut last_bytes, mut alive_at) = (0, Instant::now());
     while let Some(queue) = socket.undelivered() {
-        // A slow reader can keep its window closed for many seconds, but acknowledges all it gets.
-        if queue.in_flight == 0 || queue.bytes != last_bytes {
+        // Tails resume, so nothing is lost behind their closed window.
+        if queue.in_flight == 0 && last_bytes != 0 && batch.ends_with_tails(queue.bytes) {
+            return Ended::Broken;
+        }
+        if queue.bytes != last_bytes {
             last_bytes = queue.bytes;
             alive_at = Instant::now();
         } else if alive_at.elapsed() >= STALL_TIMEOUT {

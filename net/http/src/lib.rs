@@ -2,13 +2,13 @@
 //! [`connection::Handler`] responds to the requests.
 //!
 //! In reading order: [`accept`] serves connections with the state in [`server`]; [`link`] has their
-//! deadlines; [`body`] and [`params`] read requests; [`reply`], [`sse`] and [`ws`] write responses;
-//! [`problem`] is a refusal; [`connection::direct`] has the requests that bypass hyper;
-//! [`meters`] counts, and renders the metrics of the process.
+//! deadlines and their memory; [`body`] and [`params`] read requests; [`reply`], [`sse`] and [`ws`]
+//! write responses; [`problem`] is a refusal; [`connection::direct`] has the requests that bypass
+//! hyper; [`meters`] counts, and renders the metrics of the process.
 //!
 //! # Invariants
-//! - `bounded`: heads, bodies, parameters, connections, and the bytes that a tail buffers for its
-//!   socket have bounds in `model::limits`; every wait for a client has a deadline.
+//! - `bounded`: heads, bodies, parameters, connections, and the bytes of responses and tails have
+//!   bounds in `model::limits`; every wait for a client has a deadline.
 //!
 //! # Absences
 //! No timer per request or connection: [`link`] checks the deadlines of all of them in one sweep.

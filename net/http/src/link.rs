@@ -3,23 +3,29 @@
 //! deadline has passed. So a request costs no timer, an idle connection no task of its own, and a
 //! timeout fires late by at most two sweeps.
 
+mod memory;
 mod owner;
+mod stalls;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use model::limits::{HEAD_SECONDS, TAIL_WRITE_SECONDS, WRITE_BYTES_PER_SECOND, WRITE_SECONDS};
 use runtime::rt::{self, Priority};
 
+use self::memory::Budget;
 use self::owner::{Dismissal, TOKEN_WAIT};
+use self::stalls::Standstill;
 
+pub use memory::{Hold, Purpose};
 pub use owner::{Denial, Owner};
+pub(crate) use stalls::SendBuffer;
 
 /// A longer time between two sweeps means that the core stood still. The client libraries leave a
 /// node after two seconds.
@@ -38,7 +44,7 @@ enum Phase {
 }
 
 /// A socket whose send buffer is full: since when, and how many bytes it has taken since.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Blocked {
     since: Instant,
     bytes: u64,
@@ -74,6 +80,13 @@ pub struct Link {
     clock: Rc<Clock>,
     phase: Cell<Phase>,
     blocked: Cell<Option<Blocked>>,
+    /// Set while others wait for this blocked connection.
+    standstill: Cell<Option<Standstill>>,
+    send_buffer: RefCell<Option<Weak<dyn SendBuffer>>>,
+    budget: Rc<Budget>,
+    /// The bytes of all its [`Hold`]s.
+    held_bytes: Cell<u64>,
+    purpose: Cell<Purpose>,
     write_seconds: Cell<u64>,
     is_used: Cell<bool>,
     /// Whether the response is a tail.
@@ -218,7 +231,7 @@ impl Link {
         let now = self.now();
         if let Some(Blocked { since, bytes }) = self.blocked.get() {
             let seconds = self.write_seconds.get() + bytes / WRITE_BYTES_PER_SECOND;
-            if since + Duration::from_secs(seconds) <= now {
+            if since + Duration::from_secs(seconds) <= now || self.has_stalled() {
                 return Some(Overdue::Write);
             }
         }
@@ -274,6 +287,7 @@ impl Link {
     /// The head of a request is complete; its handler runs.
     pub fn request_begins(&self) {
         self.is_used.set(true);
+        self.purpose.set(Purpose::Append);
         self.phase.set(Phase::Handler(None));
     }
 
@@ -374,6 +388,7 @@ impl Link {
 #[derive(Debug)]
 pub struct Links {
     clock: Rc<Clock>,
+    budget: Rc<Budget>,
     open: RefCell<BTreeMap<u64, Rc<Link>>>,
     next: Cell<u64>,
 }
@@ -383,6 +398,7 @@ impl Links {
     pub fn new(now: Instant, idle: Duration) -> Links {
         Links {
             clock: Rc::new(Clock { now: Cell::new(now), backlog_until: Cell::new(None), idle }),
+            budget: Rc::default(),
             open: RefCell::default(),
             next: Cell::new(0),
         }
@@ -398,6 +414,11 @@ impl Links {
             clock: Rc::clone(&self.clock),
             phase: Cell::new(Phase::Idle(self.clock.now.get())),
             blocked: Cell::new(None),
+            standstill: Cell::new(None),
+            send_buffer: RefCell::default(),
+            budget: Rc::clone(&self.budget),
+            held_bytes: Cell::new(0),
+            purpose: Cell::new(Purpose::Append),
             write_seconds: Cell::new(WRITE_SECONDS),
             is_used: Cell::new(false),
             is_tail: Cell::new(false),

@@ -49,7 +49,7 @@ tail_closed! {
     Idle "idle",
     /// The client violated the protocol or sent too much.
     Protocol "protocol",
-    /// The client read too slowly.
+    /// The client read too slowly, or its events exceeded the budget for responses.
     TooSlow "too_slow",
     /// Events could not be read.
     Unreadable "unreadable",
@@ -76,6 +76,8 @@ pub struct Meters {
     pub handshakes_failed: Counter,
     timed_out: [Counter; 4],
     pub bodies_refused: Counter,
+    pub(crate) responses_refused: Counter,
+    pub(crate) response_bytes: Gauge,
 }
 
 impl Meters {
@@ -98,6 +100,8 @@ impl Meters {
             refused: counter!(Metric::ConnectionsRefused.name(), "core" => core.clone()),
             handshakes_failed: counter!(Metric::TlsHandshakesFailed.name()),
             timed_out: ["idle", "head", "body", "write"].map(timed_out),
+            response_bytes: gauge!(Metric::ResponseBytes.name(), "core" => core.clone()),
+            responses_refused: counter!(Metric::QueueRefusals.name(), "core" => core.clone(), "queue" => "responses"),
             bodies_refused: counter!(Metric::QueueRefusals.name(), "core" => core, "queue" => "bodies"),
         }
     }

@@ -1,10 +1,12 @@
 //! Responses: JSON with the contract's headers, and bodies whose pieces are shared, not copied.
 
 pub mod conditional;
+mod held;
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::LazyLock;
 use std::task::{Context, Poll, Waker};
 
@@ -18,8 +20,12 @@ use hyper::header::{
 };
 use hyper::http::response::Parts;
 use hyper::{Response, StatusCode};
+use model::limits::RESPONSE_BYTES_SMALL;
 
+use crate::link::{Hold, Link};
 use crate::problem::{self, Problem};
+
+pub use held::HeldBody;
 
 /// An HTTP response.
 pub type Reply = Response<Body>;
@@ -44,6 +50,8 @@ pub enum Body {
     Piece(Option<Bytes>),
     /// Pieces that are all there, and the sum of their lengths.
     Whole { pieces: VecDeque<Bytes>, bytes: u64 },
+    /// The same for a large body, once it is [charged](charge).
+    Held(Box<HeldBody>),
     /// Parts that are produced while they are sent.
     Streamed(Box<dyn StreamedBody>),
 }
@@ -69,6 +77,16 @@ impl Body {
     /// Its length; 0 if it is streamed.
     pub fn known_bytes(&self) -> u64 {
         self.size_hint().lower()
+    }
+
+    /// The pieces of a body that is not streamed, and the hold of a large one.
+    pub(crate) fn into_pieces(self) -> (VecDeque<Bytes>, Option<Hold>) {
+        match self {
+            Body::Piece(piece) => (piece.into_iter().collect(), None),
+            Body::Whole { pieces, .. } => (pieces, None),
+            Body::Held(body) => (body.pieces, Some(body.hold)),
+            Body::Streamed(_) => unreachable!("it has no length"),
+        }
     }
 }
 
@@ -107,6 +125,7 @@ impl hyper::body::Body for Body {
                 *bytes -= piece.as_ref().map_or(0, |piece| piece.len() as u64);
                 Poll::Ready(piece)
             }
+            Body::Held(body) => Poll::Ready(body.take_piece()),
             Body::Streamed(body) => body.poll_next(cx).map(|part| part.map(Bytes::from)),
         };
         part.map(|part| part.map(|part| Ok(Frame::data(part))))
@@ -116,6 +135,7 @@ impl hyper::body::Body for Body {
         match self {
             Body::Piece(piece) => piece.is_none(),
             Body::Whole { pieces, .. } => pieces.is_empty(),
+            Body::Held(body) => body.pieces.is_empty(),
             Body::Streamed(body) => body.is_done(),
         }
     }
@@ -124,9 +144,27 @@ impl hyper::body::Body for Body {
         match self {
             Body::Piece(piece) => SizeHint::with_exact(piece.as_ref().map_or(0, Bytes::len) as u64),
             Body::Whole { bytes, .. } => SizeHint::with_exact(*bytes),
+            Body::Held(body) => SizeHint::with_exact(body.bytes),
             Body::Streamed(_) => SizeHint::new(),
         }
     }
+}
+
+/// Charges a large response to its core's budget until it is sent, unless that was done.
+///
+/// # Errors
+/// `EventStoreBackpressure`, only for a read.
+#[inline]
+pub fn charge(reply: &mut Reply, link: &Rc<Link>) -> Result<(), Problem> {
+    let body = reply.body_mut();
+    let bytes = body.known_bytes();
+    if bytes > RESPONSE_BYTES_SMALL as u64 && !matches!(body, Body::Held(_)) {
+        let mut hold = Hold::new(link);
+        hold.try_add(bytes)?;
+        let (pieces, _) = std::mem::take(body).into_pieces();
+        *body = Body::Held(Box::new(HeldBody { pieces, bytes, hold }));
+    }
+    Ok(())
 }
 
 /// JSON with a status.

@@ -20,7 +20,7 @@ use futures_lite::AsyncWrite;
 use hyper::rt::Write;
 use runtime::rt::{SendQueue, send_to_many};
 
-use crate::link::{Link, Overdue};
+use crate::link::{Link, Overdue, SendBuffer};
 use crate::socket::wire::Wire;
 
 /// The most bytes of one read.
@@ -77,7 +77,7 @@ enum Flusher {
 
 impl Socket {
     pub fn new(wire: Wire, link: Rc<Link>, scratch: Scratch) -> Socket {
-        Socket(Rc::new(Inner {
+        let inner = Rc::new(Inner {
             wire: RefCell::new(wire),
             link,
             scratch,
@@ -87,7 +87,9 @@ impl Socket {
             is_full: Cell::new(false),
             flusher: Cell::new(Flusher::Either),
             at_end: Cell::new(false),
-        }))
+        });
+        inner.link.set_send_buffer(Rc::<Inner>::downgrade(&inner));
+        Socket(inner)
     }
 
     /// Whether the client has closed its sending half.
@@ -103,9 +105,7 @@ impl Socket {
     /// What waits in the write buffer or in the kernel; `None` if nothing does, or the connection
     /// has ended. This takes system calls.
     pub(crate) fn undelivered(&self) -> Option<SendQueue> {
-        let mut queue = self.0.wire.borrow().stream().send_queue()?;
-        queue.bytes += self.0.gathered.borrow().len();
-        (queue.bytes > 0).then_some(queue)
+        self.0.undelivered()
     }
 
     /// Reads the bytes that are available, at most `most` and at most what the scratch buffer
@@ -375,6 +375,20 @@ impl Socket {
             gathered.extend_from_slice(&piece[..piece.len().min(room)]);
         }
         Poll::Ready(Ok(gathered.len() - before))
+    }
+}
+
+impl Inner {
+    fn undelivered(&self) -> Option<SendQueue> {
+        let mut queue = self.wire.borrow().stream().send_queue()?;
+        queue.bytes += self.gathered.borrow().len();
+        (queue.bytes > 0).then_some(queue)
+    }
+}
+
+impl SendBuffer for Inner {
+    fn undelivered_bytes(&self) -> usize {
+        self.undelivered().map_or(0, |queue| queue.bytes)
     }
 }
 

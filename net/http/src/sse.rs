@@ -7,16 +7,19 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderMap, HeaderName, HeaderValue, UPGRADE};
 use model::error::Code;
-use model::limits::TAIL_WRITE_SECONDS;
+use model::limits::{RESPONSE_BYTES_SMALL, TAIL_WRITE_SECONDS};
 
 use crate::headers::{media_ranges, offers_websocket};
-use crate::link::Link;
+use crate::link::{Hold, Link};
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::reply::{self, Body, Reply, StreamedBody};
 
 /// Tells browsers to reconnect after a second. Their default is three or more.
 const RETRY: &[u8] = b"retry: 1000\n";
+const DATA: &[u8] = b"data: ";
+/// A large event is copied for its connection in pieces of this size.
+const PIECE_BYTES: usize = RESPONSE_BYTES_SMALL / 2;
 
 /// Whether a client asks for events in this form.
 pub fn is_wanted(headers: &HeaderMap) -> bool {
@@ -56,7 +59,7 @@ pub fn last_event_id(headers: &HeaderMap, query: &Params) -> Result<Option<Strin
 
 /// The response whose body is a stream of events. Its connection counts as a tail until it ends.
 pub fn response(link: &Rc<Link>, events: impl StreamedBody + 'static) -> Reply {
-    let tail = TailBody { link: Rc::clone(link), events, has_begun: false };
+    let tail = TailBody { link: Rc::clone(link), events, has_begun: false, large_part: None };
     with_headers(Body::Streamed(Box::new(tail)))
 }
 
@@ -87,6 +90,8 @@ struct TailBody<S> {
     link: Rc<Link>,
     events: S,
     has_begun: bool,
+    /// The rest of a part that is charged. The transport gets copies, which cannot outlive that.
+    large_part: Option<Box<(Bytes, Hold)>>,
 }
 
 impl<S: StreamedBody> StreamedBody for TailBody<S> {
@@ -94,11 +99,62 @@ impl<S: StreamedBody> StreamedBody for TailBody<S> {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.link.tail_begins(TAIL_WRITE_SECONDS);
         }
-        let part = ready!(self.events.poll_next(cx));
+        if self.large_part.is_some() {
+            return Poll::Ready(self.take_piece());
+        }
+        let mut part = ready!(self.events.poll_next(cx));
+        if let Some(large) = part.take_if(|part| part.len() > RESPONSE_BYTES_SMALL) {
+            // Without memory the stream ends, and its client resumes before this part.
+            let mut hold = Hold::new(&self.link);
+            if hold.try_add(large.len() as u64).is_ok() {
+                self.large_part = Some(Box::new((large.into(), hold)));
+            }
+            part = self.take_piece();
+        }
         if part.is_none() {
             self.link.request_ends();
         }
         Poll::Ready(part)
+    }
+}
+
+impl<S> TailBody<S> {
+    fn take_piece(&mut self) -> Option<Vec<u8>> {
+        let (rest, _) = &mut **self.large_part.as_mut()?;
+        let piece = rest.split_to(rest.len().min(PIECE_BYTES)).to_vec();
+        if rest.is_empty() {
+            self.large_part = None;
+        }
+        Some(piece)
+    }
+}
+
+/// An event whose data is much JSON. Its readers share the bytes, and each copies only a piece.
+#[derive(Debug)]
+pub struct LargeEvent {
+    id: u64,
+    rest: Bytes,
+}
+
+impl LargeEvent {
+    pub fn begin(out: &mut Vec<u8>, id: u64, json: Bytes) -> LargeEvent {
+        out.extend_from_slice(DATA);
+        LargeEvent { id, rest: json }
+    }
+
+    /// Writes the next piece, and returns how many bytes of the JSON it has.
+    pub fn write_piece(&mut self, out: &mut Vec<u8>) -> usize {
+        let piece = self.rest.split_to(self.rest.len().min(PIECE_BYTES));
+        one_line(out, &piece);
+        if self.is_done() {
+            out.push(b'\n');
+            end_event(out, Some(self.id));
+        }
+        piece.len()
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.rest.is_empty()
     }
 }
 
@@ -123,13 +179,18 @@ pub fn json(out: &mut Vec<u8>, name: Option<&str>, id: Option<u64>, json: &[u8])
     if let Some(name) = name {
         field(out, b"event: ", name);
     }
-    out.extend_from_slice(b"data: ");
+    out.extend_from_slice(DATA);
+    one_line(out, json);
+    out.push(b'\n');
+    end_event(out, id);
+}
+
+#[inline]
+fn one_line(out: &mut Vec<u8>, json: &[u8]) {
     match memchr::memchr2(b'\n', b'\r', json) {
         None => out.extend_from_slice(json),
         Some(_) => out.extend(json.iter().map(|byte| on_one_line(*byte))),
     }
-    out.push(b'\n');
-    end_event(out, id);
 }
 
 /// A byte of JSON without line breaks. They stand between members, never within a string.

@@ -5,6 +5,7 @@ mod chunks;
 mod compress;
 mod core_cells;
 mod link;
+mod memory;
 mod metric;
 mod params;
 mod reply;

@@ -20,6 +20,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use http::Link;
+use http::link::Hold;
 use metrics::{Counter, counter};
 use model::api::{SessionChange, Watch};
 use model::error::Code;
@@ -110,9 +112,11 @@ impl Changes {
         Changes { gateway: gateway.clone(), listeners }
     }
 
-    /// Subscribes to the changes of some sessions.
-    pub fn listen(&self, audience: Audience) -> Listener {
-        self.add(Recipient::Client(audience))
+    /// Subscribes to the changes of some sessions, for a connection.
+    pub fn listen(&self, audience: Audience, link: &Rc<Link>) -> Listener {
+        let listener = self.add(Recipient::Client(audience));
+        self.listeners.borrow_mut().charge_to(listener.number, Hold::new(link));
+        listener
     }
 
     /// Has a part of the server hear each change, also of sessions that no client sees. It must not

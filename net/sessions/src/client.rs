@@ -1,6 +1,7 @@
 //! Requests to shards on behalf of a client: within the client's rights, and with a deadline.
 
 mod delegated;
+mod read_memory;
 mod read_params;
 mod reader;
 

@@ -301,6 +301,10 @@ impl<'a> Source<'a> {
                     tracing::error!(session = %life.session, damage, "a block cannot be unpacked");
                     Code::ArchiveReadUnavailable
                 })?;
+                // A page of all events is its reply, which is charged already.
+                if !view.is_of_all() {
+                    self.reader.keep(scan.selected_bytes())?;
+                }
             }
             next = match (end, scan.reached.filter(|_| !is_last && !scan.is_over())) {
                 (End::Back, Some(reached)) if reached < self.last.unwrap_or(last_seq) => {

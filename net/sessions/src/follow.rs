@@ -6,8 +6,10 @@ mod deadlines;
 use std::task::{Context, Poll, ready};
 use std::vec::IntoIter;
 
+use http::link::Hold;
 use model::api::{Event, Gap, TailEnd, TailMessage};
 use model::ids::Seq;
+use model::limits::RESPONSE_BYTES_SMALL;
 use model::run::RunId;
 use node::Tail;
 use runtime::reactor;
@@ -92,6 +94,8 @@ pub struct Follower<S = Tail> {
     /// Bytes of events that were encoded and not yet credited. Those of the backlog are subtracted
     /// in advance.
     owed: i64,
+    /// The backlog, until it is written. The source counts its own events.
+    backlog: Option<Box<Hold>>,
 }
 
 impl<S: Source> Follower<S> {
@@ -110,13 +114,18 @@ impl<S: Source> Follower<S> {
             cursor,
             is_complete: false,
             owed: 0,
+            backlog: None,
         }
     }
 
     /// Puts a backlog between the cursor and the source.
     #[must_use]
     pub fn with_backlog(mut self, Backlog { events, cursor }: Backlog) -> Self {
-        self.owed -= events.iter().map(|it| it.json.len() as u64).sum::<u64>().cast_signed();
+        let bytes = events.iter().map(|event| event.json.len() as u64).sum::<u64>();
+        self.owed -= bytes.cast_signed();
+        if bytes > RESPONSE_BYTES_SMALL as u64 {
+            self.backlog.insert(Box::new(Hold::new(&self.deadlines.link))).add(bytes);
+        }
         self.received = cursor;
         if self.keep((events, 0)).is_some() {
             self.deadlines.shared.meters.tail_received(true);
@@ -280,6 +289,9 @@ impl<S: Source> Follower<S> {
 
     /// All encoded bytes were written, so the shard may send as many again.
     pub fn written(&mut self) {
+        if self.owed >= 0 {
+            self.backlog = None;
+        }
         if 0 < self.owed {
             let owed = std::mem::take(&mut self.owed);
             self.credit(owed.cast_unsigned());

@@ -90,6 +90,7 @@ impl Shared {
         if let Some(account) = &caller.account {
             account.admit(connection)?;
         }
+        connection.link.admit_change()?;
         Ok(caller)
     }
 

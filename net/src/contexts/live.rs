@@ -10,7 +10,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bstr::ByteSlice;
-use http::Problem;
+use http::link::Hold;
+use http::{Link, Problem};
 use model::api::{Event, EventsPage, TailMessage};
 use model::call;
 use model::context::{Kind, Notice, Progress};
@@ -41,6 +42,8 @@ pub(crate) struct Live {
     reported: Option<Progress>,
     /// Notices to be returned next.
     notices: VecDeque<Notice>,
+    /// Those of them that were read from the log.
+    hold: Hold,
     /// Notices to be returned after the messages that are being read.
     pending: VecDeque<Notice>,
     /// A read of missed messages, up to a seq.
@@ -57,6 +60,7 @@ impl Live {
     /// `Forbidden` for callers with a token: contexts and conversations belong to no tenant.
     pub(crate) fn new(
         gateway: &Gateway,
+        link: &Rc<Link>,
         caller: &Rc<Caller>,
         kind: Kind,
         confirmation: Confirmation,
@@ -73,6 +77,7 @@ impl Live {
             version,
             reported: None,
             notices: VecDeque::new(),
+            hold: Hold::new(link),
             pending: VecDeque::new(),
             reading: None,
             first_missed: Vec::new(),
@@ -82,6 +87,7 @@ impl Live {
     /// The same with a watch that is open already, and the result of [`first_missed`].
     pub(super) fn with_watch(self, watch: Option<Tail>, first_missed: Vec<Event>) -> Live {
         let Some(watch) = watch else { return self };
+        watch.charge_to(Hold::new(self.hold.link()));
         Live { watch: Ok(watch), first_missed, ..self }
     }
 
@@ -94,6 +100,7 @@ impl Live {
             if let Some(notice) = self.notices.pop_front() {
                 return Poll::Ready(Ok(notice));
             }
+            self.hold.release_all();
             if let Some((reading, until)) = &mut self.reading {
                 let (events, until) = (ready!(reading.as_mut().poll(cx)), *until);
                 self.reading = None;
@@ -104,7 +111,11 @@ impl Live {
                 return Poll::Ready(Ok(notice));
             }
             match &mut self.watch {
-                Err(opening) => self.watch = Ok(ready!(opening.as_mut().poll(cx))?),
+                Err(opening) => {
+                    let watch = ready!(opening.as_mut().poll(cx))?;
+                    watch.charge_to(Hold::new(self.hold.link()));
+                    self.watch = Ok(watch);
+                }
                 Ok(tail) => {
                     let message = ready!(pin!(tail.next()).poll(cx));
                     tail.written(message.as_ref().map_or(0, TailMessage::window_bytes));
@@ -172,9 +183,11 @@ impl Live {
         let ask = call::messages(self.kind, page);
         let watch = self.watch.as_ref().ok().expect("the watch has reported these messages");
         let confirmation = Confirmation::after(self.id.clone(), watch);
+        let link = Rc::clone(self.hold.link());
         let reading = async move {
             let mut reader =
-                Reader::without_deadline(&gateway, &caller, confirmation.session().clone());
+                Reader::without_deadline(&gateway, &caller, confirmation.session().clone())
+                    .charged_to(&link);
             reader.confirmation = confirmation;
             let reply = reader.send(ask.into()).await;
             let call::Events { events, .. } = reply.into_result()?;
@@ -187,6 +200,7 @@ impl Live {
         let reported = self.reported.as_mut().expect("it is known what was missed");
         for event in events {
             reported.last_seq = event.seq;
+            self.hold.add(event.json.len() as u64);
             let json = event.json.to_str_lossy().into();
             self.notices.push_back(Notice::Added(event.seq, json));
         }

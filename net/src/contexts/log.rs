@@ -57,6 +57,7 @@ impl MessageLog<'_> {
         let first = NewestPage { session, offset, limit: page_limit(limit) };
         let Events { events, last_seq } =
             self.reader.ask(call::newest_messages(self.kind, first)).await?;
+        self.reader.keep_reply(MESSAGES_BYTES_MAX);
         let last = last_seq.0.saturating_sub(offset);
         let floor = last.saturating_sub(limit);
         let mut newest = Newest::of(events);
@@ -111,6 +112,7 @@ impl MessageLog<'_> {
         let (session, limit) = (self.reader.session().clone(), page_limit(last - cursor));
         let page = EventsPage { session, cursor: Seq(cursor), limit };
         let page = self.reader.ask(call::messages(self.kind, page)).await?;
+        self.reader.keep_reply(MESSAGES_BYTES_MAX);
         Ok((page.events, page.last_seq))
     }
 }

@@ -28,7 +28,7 @@ struct ChangesStream {
 /// Opens a stream, once all sessions are watched.
 pub(crate) async fn open(client: &Client<'_>) -> Handled {
     let (shared, link) = (client.shared, &client.connection.link);
-    let listener = shared.activity.listen(client.caller.audience());
+    let listener = shared.activity.listen(client.caller.audience(), link);
     let opened = poll_fn(|cx| {
         if listener.is_open(cx) {
             return Poll::Ready(Ok(()));

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use http::reply::StreamedBody;
+use http::sse::LargeEvent;
 use http::{Reply, TailClosed, sse};
 use model::api::TailEnd;
 use model::ids::{Micros, Seq, SessionId};
-use model::limits::{READ_SLICE_BYTES, TAIL_OUT_BYTES};
+use model::limits::{READ_SLICE_BYTES, RESPONSE_BYTES_SMALL, TAIL_OUT_BYTES};
 use sessions::client::Outcome;
 use sessions::follow::{Backlog, Deadlines, Ending, Follower, Next, Until};
 use sessions::meters::tenants::TenantMeters;
@@ -24,6 +25,8 @@ pub(crate) struct EventStream {
     sends_cursor_events: bool,
     /// The last event that was sent to the client as `id`.
     id_sent: Seq,
+    /// The rest of that event, if it is written in pieces.
+    large_event: Option<Box<LargeEvent>>,
     /// Bytes that were encoded since the last pause.
     slice_bytes: usize,
     /// How the client chose its cursor, until the stream has begun.
@@ -53,6 +56,7 @@ impl EventStream {
             follower: Follower::new(deadlines, tail, cursor, view).with_backlog(backlog),
             meters: client.meters(),
             id_sent: cursor,
+            large_event: None,
             slice_bytes: 0,
             start: Some(start),
             ended: None,
@@ -99,12 +103,20 @@ impl EventStream {
         if self.follower.is_replay() {
             out.reserve(2 * TAIL_OUT_BYTES);
         }
-        while out.len() < TAIL_OUT_BYTES
-            && let Some(event) = self.follower.take_event()
-        {
+        while out.len() < TAIL_OUT_BYTES {
+            if let Some(event) = &mut self.large_event {
+                bytes += event.write_piece(out) as u64;
+                self.large_event.take_if(|event| event.is_done());
+                continue;
+            }
+            let Some(event) = self.follower.take_event() else { break };
             self.id_sent = event.seq;
-            bytes += event.json.len() as u64;
-            sse::json(out, None, Some(event.seq.0), &event.json);
+            if event.json.len() > RESPONSE_BYTES_SMALL {
+                self.large_event = Some(Box::new(LargeEvent::begin(out, event.seq.0, event.json)));
+            } else {
+                bytes += event.json.len() as u64;
+                sse::json(out, None, Some(event.seq.0), &event.json);
+            }
         }
         self.follower.encoded(bytes);
         self.follower.deadlines.shared.server.meters.tail_bytes.increment(bytes);
@@ -125,7 +137,8 @@ impl StreamedBody for EventStream {
         if self.ended.is_some() {
             return Poll::Ready(None);
         }
-        let next = ready!(self.follower.poll(cx));
+        let next =
+            if self.large_event.is_some() { Next::Events } else { ready!(self.follower.poll(cx)) };
         let cursor = self.follower.cursor();
         match next {
             Next::Events => {

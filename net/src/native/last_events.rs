@@ -7,17 +7,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{StreamExt, iter};
 use http::Problem;
+use http::link::Hold;
 use model::api::SessionRow;
 use model::error::Code;
 use model::ids::{Micros, Seq};
 use model::life::Life;
 use model::limits::{ANSWER_SECONDS, PAGE_BYTES_MAX};
-use node::Gateway;
+use model::request::ReplyMemory;
 use runtime::rt;
 use sessions::client::{Outcome, ReadKind, Reader};
 use sessions::deletion::redaction::is_notice;
 use sessions::view::RunEvent;
-use sessions::{Caller, Client, events_page};
+use sessions::{Client, events_page};
 
 /// Sessions that are read at the same time: a usual sidebar.
 const AT_ONCE: usize = 20;
@@ -35,35 +36,55 @@ const PAIR_TIMEOUT: Duration = Duration::from_millis(200);
 /// The newest event of each session, as far as there is one among its last ones that is not about a
 /// run. Ends early once the events fill an answer: the sessions behind are on the next page. Those
 /// that cannot be read in time are shown without their events.
-pub(crate) async fn read(client: &Client<'_>, rows: &[SessionRow]) -> Vec<Option<Bytes>> {
-    let Client { connection, shared, caller } = client;
+///
+/// # Errors
+/// The events do not fit the budget for responses. `hold` gets their bytes.
+pub(crate) async fn read(
+    client: &Client<'_>,
+    rows: &[SessionRow],
+    hold: &mut Hold,
+) -> Result<Vec<Option<Bytes>>, Problem> {
+    let Client { connection, shared, .. } = client;
     let deadline = connection.link.now() + Duration::from_secs(ANSWER_SECONDS);
     let mut found = Vec::with_capacity(rows.len());
     let is_busy = WIDE_LISTS_MAX < Rc::strong_count(&shared.previews);
     let _counted = Rc::clone(&shared.previews);
     let at_once = if is_busy { AT_ONCE_WHEN_BUSY } else { AT_ONCE };
     let reading = async {
-        let mut events =
-            iter(rows).map(|row| last_shown(&shared.gateway, caller, row)).buffered(at_once);
+        let mut events = iter(rows).map(|row| last_shown(client, row)).buffered(at_once);
         let mut bytes = 0;
         while let Some(event) = events.next().await {
-            bytes += event.as_ref().map_or(0, Bytes::len);
+            let event = event?;
+            let event_bytes = event.as_ref().map_or(0, Bytes::len);
+            hold.try_add(event_bytes as u64)?;
+            bytes += event_bytes;
             found.push(event);
             if PAGE_BYTES_MAX < bytes {
                 break;
             }
         }
+        Ok::<(), Problem>(())
     };
-    connection.link.until(deadline, pin!(reading)).await;
-    found
+    connection.link.until(deadline, pin!(reading)).await.transpose()?;
+    Ok(found)
 }
 
-async fn last_shown(gateway: &Gateway, caller: &Caller, row: &SessionRow) -> Option<Bytes> {
+async fn last_shown(client: &Client<'_>, row: &SessionRow) -> Result<Option<Bytes>, Problem> {
     if row.last_seq == Seq(0) {
-        return None;
+        return Ok(None);
     }
-    let reader = Reader::without_deadline(gateway, caller, row.id.clone());
-    read_one(&reader, row.created_at).await.ok()?.body.pop_front()
+    let reader = Reader::without_deadline(&client.shared.gateway, &client.caller, row.id.clone())
+        .charged_to(&client.connection.link);
+    match read_one(&reader, row.created_at).await {
+        Ok(mut outcome) => Ok(outcome.body.pop_front()),
+        Err(problem) if lacks_memory(&problem) => Err(problem),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Such a read is not retried here, since the list would hold its own memory meanwhile.
+fn lacks_memory(problem: &Problem) -> bool {
+    problem.refusal() == ReplyMemory::refusal()
 }
 
 /// The outcome's body is the event, if there is one.
@@ -98,7 +119,9 @@ async fn find_shown(
     let mut pause = RETRY_PAUSE;
     let page = loop {
         match events_page::newest(reader, life, None, limit).await {
-            Err(problem) if problem.code() == Code::EventStoreBackpressure => {
+            Err(problem)
+                if problem.code() == Code::EventStoreBackpressure && !lacks_memory(&problem) =>
+            {
                 rt::sleep(pause).await;
                 pause *= 2;
             }

@@ -15,7 +15,6 @@ use sessions::follow::{Deadlines, Ending, Follower, Next};
 use sessions::meters::tenants::TenantMeters;
 use sessions::{Client, View};
 
-const TOO_SLOW: CloseReason = CloseReason { code: 1013, reason: "tail_too_slow" };
 const EXPIRED: CloseReason = CloseReason { code: 4001, reason: "token_expired" };
 const UNREADABLE: CloseReason = CloseReason { code: 1011, reason: "events_unreadable" };
 const CLOSED: CloseReason = CloseReason { code: 1000, reason: Code::SessionClosed.name() };
@@ -54,7 +53,7 @@ impl RawTail {
 /// The close frame for each ending.
 fn end(ending: Ending) -> End {
     let close_reason = match ending {
-        Ending::Tail(TailEnd::TooSlow) => TOO_SLOW,
+        Ending::Tail(TailEnd::TooSlow) => return End::TOO_SLOW,
         Ending::Tail(TailEnd::Unreadable) => UNREADABLE,
         Ending::Tail(TailEnd::SessionClosed) | Ending::Complete => CLOSED,
         Ending::Tail(TailEnd::SessionDeleted) => DELETED,

@@ -126,11 +126,12 @@ pub(super) async fn handle(
 
 /// Answers with a page, which may be large.
 async fn page(client: &Client<'_>, route: &Route<Operation>, request: &Request) -> Handled {
-    let page = if route.operation == Operation::ListSessions {
+    let mut page = if route.operation == Operation::ListSessions {
         session::list(client, request).await?
     } else {
         events::page(client, route.session()?, request).await?
     };
+    reply::charge(&mut page, &client.connection.link)?;
     Ok(client.connection.compressed(request, page))
 }
 

@@ -1,5 +1,6 @@
 //! Handlers for sessions: read, list, update, archive.
 
+use http::link::Hold;
 use http::{Excerpt, Handled, Problem, Request, reply};
 use hyper::StatusCode;
 use model::api::SessionRow;
@@ -10,6 +11,7 @@ use model::expiry::Expiry;
 use model::ids::SessionId;
 use sessions::audit::{Action, Actor, Entry};
 use sessions::auth::callers::Pool;
+use sessions::client::Reader;
 use sessions::deletion::bridge;
 use sessions::meters::Operation;
 use sessions::system::now;
@@ -18,7 +20,8 @@ use sessions::{Client, audit, render, session};
 use crate::native::{Read, last_events, names, routes};
 
 pub(super) async fn get(client: &Client<'_>, session: SessionId) -> Handled {
-    row(client, call::session(session)).await
+    let row = Reader::new(client, session.clone()).ask(call::session(session)).await?;
+    Ok(reply::json(StatusCode::OK, render::session(&row)))
 }
 
 pub(super) async fn patch(
@@ -94,7 +97,13 @@ pub(super) async fn list(client: &Client<'_>, request: &Request) -> Handled {
     let order = list.order.clone();
     let _permit = client.caller.hold(Pool::Lists)?;
     let Sessions { rows, more, .. } = client.ask(list).await?;
-    let events = if includes_event { last_events::read(client, &rows).await } else { Vec::new() };
+    let mut hold = Hold::new(&client.connection.link);
+    hold.try_add(rows.iter().map(|row| row.bytes() as u64).sum())?;
+    let events = if includes_event {
+        last_events::read(client, &rows, &mut hold).await?
+    } else {
+        Vec::new()
+    };
     Ok(reply::json(StatusCode::OK, render::sessions(&rows, &events, more, &order).await))
 }
 

@@ -252,8 +252,11 @@ fn closing(mut reply: reply::Reply) -> reply::Reply {
 /// A page of a session's events.
 async fn events(connection: &Connection, id: SessionId, request: &Request) -> Handled {
     let query = session::events(&input::query(request)?)?;
-    let (page, _) = query.read(&Reader::of_operator(&connection.server.gateway, id)).await?;
-    Ok(closing(reply::json(StatusCode::OK, render::events(&page))))
+    let reader = Reader::of_operator(&connection.server.gateway, id);
+    let (page, _) = query.read(&reader.charged_to(&connection.link)).await?;
+    let mut reply = reply::json(StatusCode::OK, render::events(&page));
+    reply::charge(&mut reply, &connection.link)?;
+    Ok(closing(reply))
 }
 
 async fn one_session(shared: &Shared, id: SessionId) -> Handled {

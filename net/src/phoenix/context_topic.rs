@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use http::Link;
 use model::context::Kind;
 use model::error::Code;
 use model::ids::SessionId;
@@ -31,13 +32,14 @@ impl MessageTopic {
     /// `InvalidId`, or `Forbidden` if the server takes tokens.
     pub(super) fn new(
         shared: &Shared,
+        link: &Rc<Link>,
         caller: &Rc<Caller>,
         kind: Kind,
         id: &str,
     ) -> Result<MessageTopic, &'static str> {
         let is_id = id.len() <= CONTEXT_ID_BYTES_MAX && !id.contains('\0');
         let id = SessionId::new(id).filter(|_| is_id).ok_or(Code::InvalidId.name())?;
-        let live = Live::new(&shared.gateway, caller, kind, Confirmation::new(id), None)
+        let live = Live::new(&shared.gateway, link, caller, kind, Confirmation::new(id), None)
             .map_err(Code::name)?;
         Ok(MessageTopic { kind, live, is_joined: false, pushes: VecDeque::new() })
     }

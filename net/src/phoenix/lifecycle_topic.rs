@@ -41,12 +41,12 @@ impl LifecycleTopic {
         };
         let listener = if with_activity {
             caller.may(Scope::Read, None).map_err(|problem| problem.code().name())?;
-            shared.activity.listen(caller.audience())
+            shared.activity.listen(caller.audience(), link)
         } else {
             caller.may_follow_tenant().map_err(|problem| problem.code().name())?;
             let tenant = Some(caller.identity.principal.tenant_id.clone());
             let audience = Audience { tenant, ..Audience::default() };
-            shared.changes.listen(audience)
+            shared.changes.listen(audience, link)
         };
         Ok(LifecycleTopic {
             link: Rc::clone(link),

@@ -343,7 +343,7 @@ impl SessionTopic {
 
 fn open(
     shared: &Rc<Shared>,
-    link: &Link,
+    link: &Rc<Link>,
     caller: &Rc<Caller>,
     (session, created_at): (&SessionId, Option<Micros>),
     start: Start,
@@ -352,8 +352,9 @@ fn open(
     let (gateway, caller) = (shared.gateway.clone(), Rc::clone(caller));
     let (session, view) = (session.clone(), view.clone());
     let until = link.now() + Duration::from_secs(CHANNEL_JOIN_SECONDS);
+    let link = Rc::clone(link);
     let opening = async move {
-        let reader = Reader::without_deadline(&gateway, &caller, session);
+        let reader = Reader::without_deadline(&gateway, &caller, session).charged_to(&link);
         let opened = TailRequest { start, created_at, view }.open(&reader).await;
         let opened = opened.map_err(|problem| problem.refusal())?;
         if opened.is_closed() { Err(Code::SessionClosed.into()) } else { Ok(opened) }

@@ -23,6 +23,8 @@ pub(super) struct Exchange<'a> {
     pub(super) wants_events: bool,
     /// Whether the response's body is charged to the connection's owner.
     pub(super) is_read: bool,
+    /// Whether a large response is charged to the budget. Those of open routes are shared.
+    pub(super) is_charged: bool,
 }
 
 impl<'a> Exchange<'a> {
@@ -43,11 +45,18 @@ impl<'a> Exchange<'a> {
             is_stream: false,
             wants_events: false,
             is_read: false,
+            is_charged: false,
         }
     }
 
     #[inline]
-    pub(super) fn finish(&self, handled: Handled) -> Reply {
+    pub(super) fn finish(&self, mut handled: Handled) -> Reply {
+        if self.is_charged
+            && let Ok(reply) = &mut handled
+            && let Err(problem) = reply::charge(reply, &self.connection.link)
+        {
+            handled = Err(problem);
+        }
         // A refusal counts with its own status, even if the client's protocol needs another.
         let status = match &handled {
             Ok(reply) => reply.status(),

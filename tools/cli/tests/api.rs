@@ -20,6 +20,7 @@ mod rest;
 mod rights;
 mod runs;
 mod sessions;
+mod slow_readers;
 mod subscriptions;
 mod tail;
 mod tls;

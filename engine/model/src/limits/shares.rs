@@ -4,6 +4,7 @@
 //! may use the reserve in the proportion that *other* callers hold. So a lone caller stops at the
 //! common part, and the caller that holds the most is always refused first.
 
+use super::{RESPONSES_BYTES_MAX, RESPONSES_RESERVE_BYTES};
 use crate::command::Principal;
 
 /// The common part is this many times as large as the reserve.
@@ -44,6 +45,12 @@ pub struct Ledger {
 }
 
 impl Bound {
+    /// For the bytes of large responses.
+    pub const RESPONSES: Bound = Bound {
+        common: (RESPONSES_BYTES_MAX - RESPONSES_RESERVE_BYTES) as u64,
+        reserve: RESPONSES_RESERVE_BYTES as u64,
+    };
+
     /// For a count: a lone caller gets all of `common`.
     pub fn above(common: usize) -> Bound {
         let common = common as u64;
@@ -66,6 +73,19 @@ impl Bound {
         let others = u128::from(all.saturating_sub(principal) + all.saturating_sub(tenant));
         let part = (u128::from(self.reserve) * others).checked_div(2 * u128::from(all));
         self.common + u64::try_from(part.unwrap_or(0)).expect("it is a part of the reserve")
+    }
+}
+
+impl Share {
+    /// Adds what any holder has to the share of `own`.
+    pub fn add(&mut self, own: Holder, holder: Holder, amount: u64) {
+        if holder.principal == own.principal {
+            self.principal += amount;
+        }
+        if holder.tenant == own.tenant {
+            self.tenant += amount;
+        }
+        self.all += amount;
     }
 }
 

@@ -15,7 +15,7 @@ use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
 use model::ids::{self, GroupId, Placement, Seq, ShardId};
 use model::limits::{ANSWER_SECONDS, FORWARD_SECONDS, TAIL_CREDIT_BYTES};
-use model::request::{Query, Request, RetrySafety, What};
+use model::request::{Query, Request, RetrySafety, TailMemory, What};
 use runtime::rt;
 use shard::cluster::tag;
 use shard::effect::{TailId, Ticket, ToShard};
@@ -674,9 +674,16 @@ impl Tail {
         }
     }
 
+    /// Counts its messages until they are [written](Tail::written). If one does not fit, the tail
+    /// ends before it as too slow, and its client resumes.
+    pub fn charge_to(&self, memory: impl TailMemory + 'static) {
+        self.queue.charge_to(Box::new(memory));
+    }
+
     /// Reports that events or changes were written to the connection. This frees as many bytes of
     /// the tail's window. `bytes` is the sum of their [`TailMessage::window_bytes`].
     pub fn written(&mut self, mut bytes: u64) {
+        self.queue.written(bytes);
         if let Some(uncredited) = &mut self.uncredited {
             *uncredited += bytes;
             bytes = if *uncredited < TAIL_CREDIT_BYTES { 0 } else { std::mem::take(uncredited) };

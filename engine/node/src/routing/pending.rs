@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
 
 use model::api::{Reply, TailEnd, TailMessage};
+use model::request::TailMemory;
 
 /// Requests of one core that have no reply yet, by slot. A slot is reused only after its reply has
 /// come, even if the caller is gone. So a late reply cannot reach another caller.
@@ -103,6 +104,8 @@ struct TailState {
     /// Whether the serving side knows that the tail is over. It does not if the tail was cut on
     /// this side.
     released: bool,
+    /// Set if the messages wait for a client.
+    memory: Option<Box<dyn TailMemory>>,
 }
 
 impl TailQueue {
@@ -114,8 +117,30 @@ impl TailQueue {
             TailMessage::Refused(_) | TailMessage::Closed(_) | TailMessage::Elsewhere { .. }
         ) || matches!(&message, TailMessage::Result(result) if result.tail_cursor.is_none());
         state.released |= is_last;
-        if !state.ended {
+        if state.ended {
+            return;
+        }
+        if state.memory.as_mut().is_none_or(|memory| memory.try_add_message(&message)) {
             state.add(message, is_last);
+        } else {
+            state.add(TailMessage::Closed(TailEnd::TooSlow), true);
+        }
+    }
+
+    /// Counts the waiting messages, and all later ones. The tail ends at one that does not fit.
+    pub(crate) fn charge_to(&self, mut memory: Box<dyn TailMemory>) {
+        let state = &mut *self.0.borrow_mut();
+        if let Some(index) = state.messages.iter().position(|it| !memory.try_add_message(it)) {
+            state.messages.truncate(index);
+            state.add(TailMessage::Closed(TailEnd::TooSlow), true);
+        }
+        state.memory = Some(memory);
+    }
+
+    /// Releases the memory of bytes that were written.
+    pub(crate) fn written(&self, bytes: u64) {
+        if let Some(memory) = &mut self.0.borrow_mut().memory {
+            memory.release_bytes(bytes);
         }
     }
 

@@ -11,7 +11,7 @@ use model::cluster::MemberId;
 use model::error::{Code, Refusal};
 use model::ids::ShardId;
 use model::limits::{CLIENT_TAILS_MAX, READ_SLICE_BYTES, TAIL_CREDIT_BYTES, TAIL_WINDOW_BYTES};
-use model::request::{Query, Request, What};
+use model::request::{Query, ReplyMemory, Request, What};
 use runtime::rt;
 use shard::effect::{FromShard, TailId, Ticket, ToShard};
 
@@ -169,7 +169,10 @@ impl Gateway {
                     Refusal::from(Code::RaftUnavailable).into()
                 }
                 None if is_list => Box::pin(gateway.serve_list(from, ticket, request)).await,
-                None => gateway.call_here(request).await,
+                None => {
+                    let memory = is_read.then(ReplyMemory::of_other_node);
+                    gateway.call_here(Request { memory, ..request }).await
+                }
             };
             let reply = answer.settle(found, is_read).unwrap_or_else(|code| {
                 hub.refused_client();

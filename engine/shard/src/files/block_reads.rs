@@ -9,7 +9,10 @@ use model::api::Event;
 use model::archived::Point;
 use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
-use model::limits::{ARCHIVE_READS_PER_SHARD, BLOCK_BYTES, READS_IN_FLIGHT_MAX};
+use model::limits::{
+    ARCHIVE_READS_PER_SHARD, BLOCK_BYTES, PACK_BYTES_MAX, READS_IN_FLIGHT_BYTES_MAX,
+    READS_IN_FLIGHT_MAX,
+};
 use model::packed::{Block, Decompressor};
 
 use crate::cluster::peer::Run;
@@ -155,6 +158,7 @@ impl Reads {
 
     fn start(&mut self) {
         while self.in_flight.len() + self.checking.len() + self.small.len() < READS_IN_FLIGHT_MAX
+            && self.waiting.front().is_some_and(|next| self.has_memory_for(next))
             && let Some(pending) = self.waiting.pop_front()
         {
             let source = pending.purpose.source();
@@ -175,6 +179,13 @@ impl Reads {
             }));
             self.archive_in_flight.insert(read, pending);
         }
+    }
+
+    /// A large event waits for others of its kind. Their completions start it.
+    fn has_memory_for(&self, next: &PendingRead) -> bool {
+        let bytes = |read: &PendingRead| read.extent.bytes as usize;
+        let in_flight = || self.in_flight.values().map(|(read, _)| bytes(read)).sum::<usize>();
+        bytes(next) <= PACK_BYTES_MAX || in_flight() < READS_IN_FLIGHT_BYTES_MAX
     }
 
     fn read_file(&mut self, pending: PendingRead, source: ReadSource) {

@@ -18,10 +18,13 @@ use model::error::{Code, Refusal};
 use model::ids::{GroupId, Instant, Micros, SessionId};
 use model::intent::{FEED_STATE, INTENT_SESSION};
 use model::json::has_members;
+use model::limits::shares::Bound;
 use model::limits::{
     LIST_KEYED_PER_TURN, LIST_NAMES_PER_TURN, LIST_PARTS_BESIDE_WRITES, LIST_SCAN_BYTES_PER_TURN,
     LIST_SCAN_PER_TURN, LIST_TIMES_PER_TURN, LISTS_BEGUN_PER_TURN, LISTS_PER_SHARD, PAGE_BYTES_MAX,
+    RESPONSE_BYTES_SMALL,
 };
+use model::request::ReplyMemory;
 
 use self::pace::Pace;
 use self::stored::Stored;
@@ -270,6 +273,9 @@ impl Lists {
         let progress = scan.advance(turn);
         scan.slices += 1;
         let reply = match progress {
+            Ok(Progress::Unfinished) | Err(Unread::Pending) if self.takes_too_much(&scan) => {
+                ReplyMemory::refusal().into()
+            }
             Ok(Progress::Unfinished) => {
                 self.scans.push_back(scan);
                 return false;
@@ -292,6 +298,16 @@ impl Lists {
         };
         turn.replies.push((ticket, reply));
         true
+    }
+
+    /// Whether the unfinished lists hold too many bytes, and this one more than their average.
+    fn takes_too_much(&self, scan: &Scan) -> bool {
+        if scan.bytes <= RESPONSE_BYTES_SMALL {
+            return false;
+        }
+        let others = || self.scans.iter().chain(&self.waiting);
+        let bytes = scan.bytes + others().map(|other| other.bytes).sum::<usize>();
+        bytes as u64 > Bound::RESPONSES.common && scan.bytes * (others().count() + 1) >= bytes
     }
 }
 

@@ -2,15 +2,22 @@
 //!
 //! A long page is unpacked in slices, and the waiting pages take turns. If too many wait, further
 //! ones do not pause.
+//!
+//! A client's page that turns out to be large reserves its expected size, or is refused then.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use model::api::{Event, EventsPage, Reply};
 use model::error::{Code, Refusal};
 use model::ids::{Duration, Instant, Seq, SessionId};
-use model::limits::{PAGE_BYTES_MAX, PAGES_PER_SHARD, READ_SLICE_BYTES};
+use model::limits::shares::{Bound, Share};
+use model::limits::{
+    PACK_BYTES_MAX, PAGE_BYTES_MAX, PAGES_PER_SHARD, READ_SLICE_BYTES, RESPONSE_BYTES_SMALL,
+    RESPONSES_BYTES_MAX,
+};
 use model::packed::{Block, Rendering};
 use model::redaction::Ranges;
+use model::request::ReplyMemory;
 
 use crate::effect::Ticket;
 use crate::files::block_reads::{Purpose, Reads};
@@ -28,6 +35,11 @@ pub(crate) const MASKED_PER_SLICE: usize = 16;
 /// A turn gets a further slice for each such time that the previous turn took. The archiver would
 /// otherwise fall behind on a busy shard.
 const WAIT_PER_SLICE: Duration = Duration::from_micros(500);
+/// A page of more bytes takes many turns.
+const LONG_PAGE_BYTES: usize = 16 * PAUSE_BYTES;
+/// What such a page reserves at least. They then leave half of the places to short pages, and
+/// never stop pausing.
+const LONG_PAGE_RESERVED_BYTES_MIN: usize = RESPONSES_BYTES_MAX / (PAGES_PER_SHARD / 2);
 
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
@@ -56,6 +68,9 @@ struct Page {
     redacted: Ranges,
     masked: usize,
     retention: Retention,
+    /// `None` for the server's own pages, whose number is bounded.
+    memory: Option<ReplyMemory>,
+    reserved_bytes: usize,
 }
 
 impl Pages {
@@ -87,7 +102,7 @@ impl Pages {
     pub(crate) fn open(
         &mut self,
         (ticket, request): (Ticket, EventsPage),
-        retention: Retention,
+        (retention, memory): (Retention, Option<ReplyMemory>),
         machine: &Machine,
         reads: &mut Reads,
     ) -> Option<Reply> {
@@ -111,6 +126,8 @@ impl Pages {
             masked: 0,
             pause_at: if count <= AT_ONCE_EVENTS { READ_SLICE_BYTES / 2 } else { 0 },
             retention,
+            memory,
+            reserved_bytes: 0,
         };
         self.go_on(ticket, page, machine, reads)
     }
@@ -159,6 +176,9 @@ impl Pages {
         // Pauses must leave room for the pages that need the disk.
         let may_pause = self.pages.len() < PAGES_PER_SHARD / 2;
         while !page.is_full() && page.cursor < session.last_seq {
+            if !self.try_reserve(&mut page, session.last_seq, 0) {
+                return Some(ReplyMemory::refusal().into());
+            }
             if page.pause_at <= page.bytes && may_pause {
                 return self.pause(ticket, page);
             }
@@ -175,6 +195,13 @@ impl Pages {
             let Some(read) = source.read(Purpose::Page(ticket), page.cursor) else {
                 return Some(Reply::from(Refusal::from(Code::EventGapDetected)));
             };
+            // Only a single event makes a block so long.
+            let block_bytes = read.extent.bytes as usize;
+            if block_bytes > PACK_BYTES_MAX
+                && !self.try_reserve(&mut page, session.last_seq, block_bytes)
+            {
+                return Some(ReplyMemory::refusal().into());
+            }
             page.source_born = source.session.born;
             reads.request(read);
             self.pages.insert(ticket, page);
@@ -186,6 +213,30 @@ impl Pages {
             }
         }
         Some(Reply::Events { events: page.events, last_seq: session.last_seq })
+    }
+
+    /// Returns whether a page may go on, with so many more bytes. Both its client's core and this
+    /// shard must have memory for all that it is likely to get.
+    fn try_reserve(&self, page: &mut Page, last_seq: Seq, more_bytes: usize) -> bool {
+        let known_bytes = page.bytes + more_bytes;
+        let Some(memory) = page.memory else { return true };
+        if known_bytes <= page.reserved_bytes.max(RESPONSE_BYTES_SMALL) {
+            return true;
+        }
+
+        let expected_bytes = page.expected_bytes(last_seq).max(known_bytes);
+        page.reserved_bytes = if expected_bytes > LONG_PAGE_BYTES {
+            expected_bytes.max(LONG_PAGE_RESERVED_BYTES_MIN)
+        } else {
+            expected_bytes
+        };
+        let mut share = Share { principal: 0, tenant: 0, all: 0 };
+        for other in self.pages.values().chain([&*page]) {
+            if let Some(ReplyMemory { holder, .. }) = other.memory {
+                share.add(memory.holder, holder, other.reserved_bytes as u64);
+            }
+        }
+        expected_bytes as u64 <= memory.bytes_max() && share.all <= Bound::RESPONSES.ceiling(share)
     }
 
     fn pause(&mut self, ticket: Ticket, page: Page) -> Option<Reply> {
@@ -234,6 +285,14 @@ impl Page {
 
     fn room(&self) -> usize {
         PAGE_BYTES_MAX - self.bytes
+    }
+
+    /// Its size if the remaining events are like those that it has.
+    fn expected_bytes(&self, last_seq: Seq) -> usize {
+        let remaining = self.end().min(last_seq).0.saturating_sub(self.cursor.0);
+        let remaining = usize::try_from(remaining).expect("it is within the limit");
+        let event_bytes = self.bytes.checked_div(self.events.len()).unwrap_or(0);
+        (self.bytes + remaining * event_bytes).min(PAGE_BYTES_MAX)
     }
 
     fn is_full(&self) -> bool {

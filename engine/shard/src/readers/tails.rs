@@ -12,8 +12,8 @@ use model::cluster::MemberId;
 use model::error::Code;
 use model::ids::{Duration, GroupId, Instant, Seq};
 use model::limits::{
-    QUEUE_SLOTS_KEPT, READ_SLICE_EVENTS, TAIL_CREDIT_BYTES, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES,
-    TAILS_PER_SHARD,
+    QUEUE_SLOTS_KEPT, READ_SLICE_EVENTS, TAIL_BLOCKS_BYTES_MAX, TAIL_CREDIT_BYTES,
+    TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD,
 };
 use model::packed::{Block, Rendering};
 
@@ -61,6 +61,8 @@ pub(crate) struct Tails {
     stalled: BTreeSet<TailId>,
     /// Tails that wait until their session's `last_seq` is known.
     opening: BTreeSet<TailId>,
+    /// The bytes of the tails' blocks that exceed a window. Some may be dropped by now.
+    large_blocks: BTreeMap<TailId, usize>,
     pub(crate) watches: Watches,
     pub(crate) reports: RecentReports,
     /// Messages for connections, sent at the end of the turn.
@@ -341,8 +343,25 @@ impl Tails {
                 let message = tail.hand_out(events, session);
                 self.messages.push((id, message));
                 self.awake.insert(id);
+                self.bound_block(id);
             }
             Err(_) => self.end(id, TailEnd::Unreadable, machine),
+        }
+    }
+
+    /// Drops a tail's new block if the tails keep too many bytes. Its rest is then read again.
+    fn bound_block(&mut self, id: TailId) {
+        let Tails { tails, large_blocks, .. } = self;
+        large_blocks.remove(&id);
+        let bytes = tails[&id].plain.as_ref().map_or(0, |block| block.held_bytes());
+        if bytes as u64 <= TAIL_WINDOW_BYTES {
+            return;
+        }
+        large_blocks.retain(|other, _| tails.get(other).is_some_and(|tail| tail.plain.is_some()));
+        if large_blocks.values().sum::<usize>() < TAIL_BLOCKS_BYTES_MAX {
+            large_blocks.insert(id, bytes);
+        } else {
+            tails.get_mut(&id).expect("it has the block").plain = None;
         }
     }
 

@@ -19,6 +19,8 @@ pub(super) struct Batch {
     tails: Cell<u32>,
     /// Whether a tail has promised to wake the connection's task.
     is_open: Cell<bool>,
+    /// Bytes that tails have queued since the last frame of anything else.
+    tail_bytes: Cell<usize>,
 }
 
 /// Only the core's own thread wakes it, so it loses no other wake-up while it is muted.
@@ -37,12 +39,28 @@ impl Batch {
     /// Also returns the waker with which the connection's task must poll `h2`.
     pub(super) fn new(task: Waker) -> (Rc<Batch>, Waker) {
         let waker = Arc::new(QuietWaker { task, is_muted: AtomicBool::new(false) });
-        let batch = Batch { waker: Arc::clone(&waker), tails: 0.into(), is_open: false.into() };
+        let batch = Batch {
+            waker: Arc::clone(&waker),
+            tails: 0.into(),
+            is_open: false.into(),
+            tail_bytes: 0.into(),
+        };
         (Rc::new(batch), waker.into())
     }
 
+    /// Has a frame sent that is not a tail's.
+    pub(super) fn send_response(&self) {
+        self.tail_bytes.set(0);
+        self.send();
+    }
+
+    /// Whether so many of the connection's last bytes all belong to tails.
+    pub(super) fn ends_with_tails(&self, bytes: usize) -> bool {
+        bytes <= self.tail_bytes.get()
+    }
+
     /// Has the queued frames sent. `h2` itself wakes the task only for the first of them.
-    pub(super) fn send(&self) {
+    fn send(&self) {
         self.waker.task.wake_by_ref();
     }
 
@@ -54,8 +72,14 @@ impl Batch {
 
 impl Member {
     /// Adds the frame that `queue` queues to the batch.
-    pub(super) fn add<T>(&mut self, cx: &Context<'_>, queue: impl FnOnce() -> T) -> T {
-        let Batch { waker, tails, is_open } = &*self.batch;
+    pub(super) fn add<T>(
+        &mut self,
+        cx: &Context<'_>,
+        bytes: usize,
+        queue: impl FnOnce() -> T,
+    ) -> T {
+        let Batch { waker, tails, is_open, tail_bytes } = &*self.batch;
+        tail_bytes.set(tail_bytes.get() + bytes);
         if !is_open.get() && 1 < tails.get() && 0 < rt::runnable() {
             is_open.set(true);
             self.has_opened = true;

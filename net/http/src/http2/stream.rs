@@ -72,7 +72,7 @@ pub(super) fn begin(
     }
     let (counted, own) = CountedConnection::take(server, *listener);
     let counted = (counted, CountedStream::new(open));
-    own.set_client(link.client());
+    own.set_carrier(link);
     let connection = Connection {
         server: Rc::clone(server),
         link: own,
@@ -201,7 +201,7 @@ async fn send(
     let Ok(stream) = respond.send_response(Response::from_parts(head, ()), is_whole) else {
         return;
     };
-    batch.send();
+    batch.send_response();
     if is_whole {
         return;
     }
@@ -274,11 +274,12 @@ impl Outgoing<'_> {
                 link.is_flushed();
             }
             let is_last = self.is_complete && self.frame.is_empty();
+            let bytes = frame.len();
             let queue = || self.stream.send_data(frame, is_last);
             let queued = if link.is_tail() {
-                self.member.get_or_insert_with(|| self.batch.join()).add(cx, queue)
+                self.member.get_or_insert_with(|| self.batch.join()).add(cx, bytes, queue)
             } else {
-                self.batch.send();
+                self.batch.send_response();
                 queue()
             };
             if queued.is_err() || is_last {

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use model::error::Code;
+use model::limits::shares::Holder;
 
 use super::{Link, Links};
 use crate::problem::{Challenge, Problem};
@@ -20,6 +21,11 @@ pub trait Owner: Debug {
     fn transferred(self: Rc<Self>, bytes: u64);
 
     fn denial(&self) -> Option<Denial>;
+
+    fn holder(&self) -> Holder;
+
+    /// Counts a refusal at the budget for responses.
+    fn refused_response(self: Rc<Self>);
 }
 
 /// An operator's order against a caller with a valid token.

@@ -2,9 +2,13 @@
 //! fits into the buffer of one write is copied.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 use bytes::{Buf, Bytes};
-use model::limits::TAIL_OUT_BYTES;
+use model::error::Refusal;
+use model::limits::{RESPONSE_BYTES_SMALL, TAIL_OUT_BYTES};
+
+use crate::link::{Hold, Link};
 
 /// A part of a frame.
 #[derive(Debug)]
@@ -20,6 +24,9 @@ pub struct Frame {
     pieces: VecDeque<Piece>,
     /// Whether the frame's header was encoded.
     is_begun: bool,
+    /// The bytes of its pieces that are not events. Their tails hold the others.
+    own_bytes: usize,
+    hold: Option<Box<Hold>>,
 }
 
 impl Frame {
@@ -29,6 +36,7 @@ impl Frame {
 
     #[inline]
     pub fn push(&mut self, text: Bytes) {
+        self.own_bytes += text.len();
         self.add(text, false);
     }
 
@@ -59,6 +67,22 @@ impl Frame {
         }
     }
 
+    /// Charges a new frame to its core's budget, if it has many bytes of its own.
+    ///
+    /// # Errors
+    /// They do not fit.
+    #[inline]
+    pub(super) fn charge(&mut self, link: &Rc<Link>) -> Result<(), Refusal> {
+        let bytes = std::mem::take(&mut self.own_bytes);
+        if bytes > RESPONSE_BYTES_SMALL {
+            let own = self.pieces.iter().filter(|piece| !piece.is_event).map(|piece| &piece.bytes);
+            let mut hold = Hold::new(link);
+            hold.try_add_shared(bytes as u64, own.max_by_key(|piece| piece.len()))?;
+            self.hold = Some(Box::new(hold));
+        }
+        Ok(())
+    }
+
     /// Encodes until `out` holds [`TAIL_OUT_BYTES`] or the frame ends. Returns how many bytes of
     /// events were encoded.
     pub fn encode(&mut self, out: &mut Vec<u8>) -> u64 {
@@ -79,6 +103,9 @@ impl Frame {
             }
         }
         self.is_begun = !self.pieces.is_empty();
+        if !self.is_begun {
+            self.hold = None;
+        }
         events
     }
 }

@@ -34,6 +34,7 @@ const IDLE_OUT_BYTES: usize = 4 * 1024;
 
 const RESTART: CloseReason = CloseReason { code: 1012, reason: "service_restart" };
 const SUSPENDED: CloseReason = CloseReason { code: 4003, reason: Code::CallerSuspended.name() };
+const TOO_SLOW: CloseReason = CloseReason { code: 1013, reason: "tail_too_slow" };
 const IDLE: CloseReason = CloseReason { code: 1001, reason: "idle_timeout" };
 
 /// Why a WebSocket ends: for the metrics, and for the client.
@@ -49,6 +50,8 @@ impl End {
     /// The service behind it has stopped; the client reconnects and reaches another one.
     pub const RESTART: End = End { why: TailClosed::Stopping, close_reason: RESTART };
     pub const SUSPENDED: End = End { why: TailClosed::Suspended, close_reason: SUSPENDED };
+    /// The client reconnects, and resumes from its cursor.
+    pub const TOO_SLOW: End = End { why: TailClosed::TooSlow, close_reason: TOO_SLOW };
 }
 
 /// The service behind a WebSocket.
@@ -309,7 +312,12 @@ impl<S: Service> Life<S> {
                 break;
             }
             match self.service.poll_frame(cx, &mut self.frame) {
-                Poll::Ready(Ok(())) => {}
+                Poll::Ready(Ok(())) => {
+                    if self.frame.charge(&self.link).is_err() {
+                        self.frame = Frame::default();
+                        self.close(End::TOO_SLOW);
+                    }
+                }
                 Poll::Ready(Err(end)) => self.close(end),
                 Poll::Pending => break,
             }

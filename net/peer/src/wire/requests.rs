@@ -175,8 +175,15 @@ impl<'a> WireMessage<'a> {
     /// The oldest envelope that has all of a request's fields. The pattern has no `..`, so that a
     /// new field does not compile until an envelope carries it.
     fn of_request(ticket: u64, request: &'a Request, encoder: &mut Encoder) -> WireMessage<'a> {
-        let Request { ref fence, ref what, is_retry, created_at, ref attempt, is_confirmed } =
-            *request;
+        let Request {
+            ref fence,
+            ref what,
+            is_retry,
+            created_at,
+            ref attempt,
+            is_confirmed,
+            memory: _,
+        } = *request;
         let what = match what {
             What::Do(command) => {
                 let packed: Option<Box<[u8]>> = encoder.packed(command).map(Box::from);
@@ -297,6 +304,7 @@ fn plain_request(wire: &ArchivedWireRequest<'_>) -> Request {
         created_at: None,
         attempt: None,
         is_confirmed: false,
+        memory: None,
     }
 }
 

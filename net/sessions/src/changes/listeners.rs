@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use http::link::Hold;
 use model::api::SessionChange;
 use model::error::Code;
 use model::limits::LIFECYCLE_QUEUE_BYTES;
@@ -42,6 +43,8 @@ struct Queue {
     is_open: bool,
     payloads: VecDeque<ChangeMessage>,
     bytes: usize,
+    /// Set if the changes wait for a connection.
+    hold: Option<Hold>,
     waker: Option<Waker>,
 }
 
@@ -74,9 +77,14 @@ impl Listeners {
             self.fanout.subscribe(self.core, interests, doublings);
 
         let payloads = VecDeque::new();
-        let queue = Queue { recipient, position, is_open, payloads, bytes: 0, waker: None };
+        let queue =
+            Queue { recipient, position, is_open, payloads, bytes: 0, hold: None, waker: None };
         self.queues.insert(number, queue);
         number
+    }
+
+    pub(super) fn charge_to(&mut self, number: u64, hold: Hold) {
+        self.queues.get_mut(&number).expect("it was just added").hold = Some(hold);
     }
 
     pub(super) fn remove(&mut self, number: u64) {
@@ -111,6 +119,9 @@ impl Listeners {
             return Poll::Pending;
         };
         queue.bytes -= message.payload.len();
+        if let Some(hold) = &mut queue.hold {
+            hold.release(message.payload.len() as u64);
+        }
         Poll::Ready(Heard::Change(message))
     }
 
@@ -189,7 +200,12 @@ impl Queue {
     /// Queues the messages of one change, and wakes the listener. Returns whether they fit.
     fn push(&mut self, messages: &[ChangeMessage]) -> bool {
         let bytes = messages.iter().map(|message| message.payload.len()).sum::<usize>();
-        let fits = self.bytes == 0 || self.bytes + bytes <= LIFECYCLE_QUEUE_BYTES;
+        let shared = messages.first().map(|message| &message.payload);
+        let fits = (self.bytes == 0 || self.bytes + bytes <= LIFECYCLE_QUEUE_BYTES)
+            && self
+                .hold
+                .as_mut()
+                .is_none_or(|hold| hold.try_add_shared(bytes as u64, shared).is_ok());
         if fits {
             self.bytes += bytes;
             self.payloads.extend(messages.iter().cloned());

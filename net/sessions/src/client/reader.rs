@@ -5,8 +5,10 @@
 //! takes a new [`Reader`].
 
 use std::pin::{Pin, pin};
+use std::rc::Rc;
 use std::time::Duration;
 
+use http::link::Hold;
 use http::{Link, Problem};
 use model::api::{Reply, SessionRow, TailOpen};
 use model::call::IntoCall;
@@ -15,12 +17,13 @@ use model::fence::Fence;
 use model::ids::{Seq, SessionId};
 use model::life::Life;
 use model::limits::ANSWER_SECONDS;
-use model::request::{Query, Request};
+use model::request::{Query, ReplyMemory, Request};
 use node::{Confirmation, Gateway, Tail};
 use runtime::rt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::read_memory::ReadMemory;
 use super::{Client, Outcome, ReadKind, read_result};
 use crate::auth::callers::{Permit, Pool};
 use crate::auth::{Caller, fenced_step};
@@ -32,6 +35,8 @@ pub struct Reader<'a> {
     pub confirmation: Confirmation,
     access: Access<'a>,
     deadline: Deadline<'a>,
+    /// Set if the replies are for a connection of this core.
+    memory: Option<ReadMemory>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +59,8 @@ enum Deadline<'a> {
 impl<'a> Reader<'a> {
     pub fn new(client: &'a Client<'_>, session: SessionId) -> Reader<'a> {
         let reader = Reader::without_deadline(&client.shared.gateway, &client.caller, session);
-        Reader { deadline: Deadline::Connection(&client.connection.link), ..reader }
+        let link = &client.connection.link;
+        Reader { deadline: Deadline::Connection(link), ..reader }.charged_to(link)
     }
 
     pub fn without_deadline(
@@ -68,6 +74,7 @@ impl<'a> Reader<'a> {
             confirmation,
             access: Access::Caller(caller),
             deadline: Deadline::Unlimited,
+            memory: None,
         }
     }
 
@@ -82,18 +89,48 @@ impl<'a> Reader<'a> {
             confirmation,
             access: Access::Delegated(fence),
             deadline: Deadline::Unlimited,
+            memory: None,
         }
     }
 
     /// For an operator's request, or for the server's own needs during a request.
     pub fn of_operator(gateway: &'a Gateway, session: SessionId) -> Reader<'a> {
         let confirmation = Confirmation::new(session);
-        Reader { gateway, confirmation, access: Access::Operator, deadline: Deadline::Unlimited }
+        Reader {
+            gateway,
+            confirmation,
+            access: Access::Operator,
+            deadline: Deadline::Unlimited,
+            memory: None,
+        }
     }
 
     /// The same for a task of the server, whose waits no connection ends.
     pub fn of_task(gateway: &'a Gateway, session: SessionId) -> Reader<'a> {
         Reader { deadline: Deadline::Timer, ..Reader::of_operator(gateway, session) }
+    }
+
+    /// Charges the last reply and the tail to a connection. A step is then refused if its reply is
+    /// large and memory is short.
+    #[must_use]
+    pub fn charged_to(self, link: &Rc<Link>) -> Reader<'a> {
+        Reader { memory: Some(ReadMemory::new(link)), ..self }
+    }
+
+    /// Says how many bytes the read keeps beside its last reply.
+    ///
+    /// # Errors
+    /// They do not fit.
+    pub(crate) fn keep(&self, bytes: usize) -> Result<(), Refusal> {
+        self.memory.as_ref().map_or(Ok(()), |memory| memory.keep(bytes))
+    }
+
+    /// Keeps the last reply charged during the next steps. The caller drops what exceeds
+    /// `kept_bytes_max`.
+    pub fn keep_reply(&self, kept_bytes_max: usize) {
+        if let Some(memory) = &self.memory {
+            memory.keep_reply(kept_bytes_max);
+        }
     }
 
     pub fn session(&self) -> &SessionId {
@@ -119,7 +156,19 @@ impl<'a> Reader<'a> {
     }
 
     /// The same with the shard's reply as it is.
-    pub async fn send(&self, query: Request) -> Reply {
+    pub async fn send(&self, mut query: Request) -> Reply {
+        query.memory = match &self.memory {
+            Some(memory) => memory.begin_step(),
+            None => self.is_delegated().then(ReplyMemory::of_other_node),
+        };
+        let reply = self.step(query).await;
+        match &self.memory {
+            Some(memory) => memory.end_step(reply),
+            None => reply,
+        }
+    }
+
+    async fn step(&self, query: Request) -> Reply {
         let query = match self.access {
             Access::Caller(caller) => {
                 let step = pin!(caller.read(self.gateway, query, &self.confirmation));
@@ -154,10 +203,13 @@ impl<'a> Reader<'a> {
         {
             let request = serde_json::to_string(&(kind, request)).expect("it is plain data");
             let mut call = Box::pin(caller.delegate(self.gateway, self.session(), request.into()));
-            if let Some(mut outcome) = self.in_time(call.as_mut()).await??.and_then(Outcome::decode)
-            {
+            let delegated = self.in_time(call.as_mut()).await??;
+            if let (Some(memory), Some((result, _))) = (&self.memory, &delegated) {
+                memory.hold_reply(result.bytes())?;
+            }
+            if let Some(mut outcome) = delegated.and_then(Outcome::decode) {
                 if let Some(tail) = &mut outcome.tail {
-                    tail.permit = Some(Box::new(permit.map_or_else(|| self.hold_tail(), Ok)?));
+                    self.adopt(tail, permit.map_or_else(|| self.hold_tail(), Ok)?);
                 }
                 return Ok(outcome);
             }
@@ -184,7 +236,7 @@ impl<'a> Reader<'a> {
         let opened = self.in_time(pin!(self.gateway.follow_step(open, &self.confirmation))).await?;
         let tail = match opened {
             Ok(mut tail) => {
-                tail.permit = Some(Box::new(permit));
+                self.adopt(&mut tail, permit);
                 Some(tail)
             }
             Err(refusal) if refusal.code == Code::SessionClosed => None,
@@ -194,6 +246,14 @@ impl<'a> Reader<'a> {
         // now on, the shard that serves the tail ends it.
         self.send(life.ask(Query::Session(session))).await.into_result::<Box<SessionRow>>()?;
         Ok(tail)
+    }
+
+    /// Makes a tail count for the caller, and its messages for the connection.
+    fn adopt(&self, tail: &mut Tail, permit: Option<Permit>) {
+        tail.permit = Some(Box::new(permit));
+        if let Some(memory) = &self.memory {
+            tail.charge_to(Hold::new(&memory.link()));
+        }
     }
 
     /// Takes a place in the caller's share of tails.

@@ -138,6 +138,11 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         self.wanted.events < count || (1 < count && self.wanted.bytes < self.selection.bytes)
     }
 
+    /// The bytes of the events that it has selected.
+    pub(crate) fn selected_bytes(&self) -> usize {
+        self.selection.bytes
+    }
+
     /// Whether it has read more bytes than a page holds, shown or not.
     pub(crate) fn is_long(&self) -> bool {
         PAGE_BYTES_MAX < self.shown_bytes + self.hidden_bytes

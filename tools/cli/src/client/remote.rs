@@ -6,8 +6,8 @@ mod proxy;
 mod token;
 
 use std::convert::Infallible;
-use std::time::Duration;
-use std::{env, io};
+use std::time::{Duration, Instant};
+use std::{env, io, thread};
 
 use clap::Args;
 use model::config::URL;
@@ -16,6 +16,7 @@ use model::ids::Micros;
 use model::json::too_deep;
 use model::json::{Json, JsonBuf};
 use model::limits::JSON_DEPTH_MAX;
+use model::request::ReplyMemory;
 use net::ClientTls;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
@@ -34,6 +35,9 @@ pub(crate) use token::{authorization, bearer};
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The server sends a ping every half minute; after twice that and a bit it is gone.
 pub(crate) const SILENCE: Duration = Duration::from_secs(70);
+
+/// The pause before a request is repeated for which the server had no memory.
+const MEMORY_PAUSE: Duration = Duration::from_secs(1);
 
 const URL_DEFAULT: &str = "http://127.0.0.1:4000";
 
@@ -194,6 +198,22 @@ impl ServerReply {
     }
 }
 
+/// Repeats a request for a while if the server's budget for responses is used up. Such a request
+/// was not carried out.
+fn retry_while_memory_is_short(
+    send: impl Fn() -> Result<ServerReply, Failure>,
+) -> Result<ServerReply, Failure> {
+    let (start, message) = (Instant::now(), ReplyMemory::refusal().message);
+    loop {
+        let reply = send()?;
+        let lacks_memory = reply.status == 429 && reply.json().member("message").is_str(&message);
+        if !lacks_memory || start.elapsed() >= TIMEOUT {
+            return Ok(reply);
+        }
+        thread::sleep(MEMORY_PAUSE);
+    }
+}
+
 /// A request fails only if there is no response. The server may then have executed it.
 #[derive(Debug)]
 pub(crate) struct Client {
@@ -226,17 +246,19 @@ impl Client {
     }
 
     pub(crate) fn get(&self, url: &str) -> Result<ServerReply, Failure> {
-        self.reply(self.signed(self.agent.get(url))?.call())
+        retry_while_memory_is_short(|| self.reply(self.signed(self.agent.get(url))?.call()))
     }
 
     /// Sends a JSON body.
     pub(crate) fn post(&self, url: &str, body: &str) -> Result<ServerReply, Failure> {
-        let request = self.agent.post(url).header(CONTENT_TYPE, "application/json");
-        self.reply(self.signed(request)?.send(body))
+        retry_while_memory_is_short(|| {
+            let request = self.agent.post(url).header(CONTENT_TYPE, "application/json");
+            self.reply(self.signed(request)?.send(body))
+        })
     }
 
     pub(crate) fn delete(&self, url: &str) -> Result<ServerReply, Failure> {
-        self.reply(self.signed(self.agent.delete(url))?.call())
+        retry_while_memory_is_short(|| self.reply(self.signed(self.agent.delete(url))?.call()))
     }
 
     /// Requests a stream of server-sent events, after the event with the id `last`. It may last for

@@ -12,7 +12,7 @@ use model::ids::SessionId;
 use model::json::has_members;
 use model::packed::Rendering;
 use model::reconcile::{ContextSearch, ContextsPage};
-use model::request::ContextQuery;
+use model::request::{ContextQuery, ReplyMemory};
 
 use crate::effect::Ticket;
 use crate::files::kept_blocks::Retention::UntilPassed;
@@ -31,7 +31,12 @@ const MEMORY_SHARE: u64 = 4;
 
 impl Shard {
     /// Answers a read; `None` if it waits for the disk.
-    pub(crate) fn answer_context(&mut self, ticket: Ticket, query: ContextQuery) -> Option<Reply> {
+    pub(crate) fn answer_context(
+        &mut self,
+        ticket: Ticket,
+        query: ContextQuery,
+        memory: Option<ReplyMemory>,
+    ) -> Option<Reply> {
         let kind = query.kind();
         let Some(slot) = self.machine.find(query.session().as_str(), Some(kind)) else {
             return Some(Refusal::from(not_found(kind)).into());
@@ -41,15 +46,22 @@ impl Shard {
         let page = match query {
             ContextQuery::Record(_, id) => {
                 let record = record(id.as_str(), session, context);
-                return Some(Reply::Context(Box::new(ContextReply::Record(record))));
+                let reply = Reply::Context(Box::new(ContextReply::Record(record)));
+                return Some(self.within_memory(memory, reply.bytes(), || reply));
             }
             ContextQuery::Window(_) => {
-                return Some(Reply::Context(Box::new(ContextReply::Window(context.view()))));
+                let reply = Reply::Context(Box::new(ContextReply::Window(context.view())));
+                return Some(self.within_memory(memory, reply.bytes(), || reply));
             }
             ContextQuery::Messages(_, page) => page,
             ContextQuery::Newest(_, page) => page.in_log(session.last_seq),
         };
-        self.queries.pages.open((ticket, page), UntilPassed, &self.machine, &mut self.reads)
+        self.queries.pages.open(
+            (ticket, page),
+            (UntilPassed, memory),
+            &self.machine,
+            &mut self.reads,
+        )
     }
 
     /// The present progress of a watched context or conversation. It is empty for a group's

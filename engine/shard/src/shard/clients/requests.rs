@@ -13,9 +13,9 @@ use model::error::{Code, Refusal};
 use model::fence::Fence;
 use model::ids::{ArchiveId, Duration, GroupId, Micros, Now, SessionId};
 use model::intent::is_reserved;
-use model::limits::{ANSWER_SECONDS, BLOCK_CACHE_SHARE};
+use model::limits::{ANSWER_SECONDS, BLOCK_CACHE_SHARE, RESPONSE_BYTES_SMALL, RESPONSES_BYTES_MAX};
 use model::reconcile::{Hold, Reconcile};
-use model::request::{Properties, Query, Request, What};
+use model::request::{Properties, Query, ReplyMemory, Request, What};
 use raft::NodeId;
 
 #[cfg(feature = "sabotage")]
@@ -108,6 +108,23 @@ impl Queries {
 }
 
 impl Shard {
+    /// Builds a reply of about so many bytes, unless it is large and memory is short. Its core has
+    /// not seen this turn's other replies yet.
+    pub(crate) fn within_memory(
+        &self,
+        memory: Option<ReplyMemory>,
+        bytes: usize,
+        build: impl FnOnce() -> Reply,
+    ) -> Reply {
+        if let Some(memory) = memory.filter(|_| bytes > RESPONSE_BYTES_SMALL) {
+            let others: usize = self.turn.replies.iter().map(|(_, reply)| reply.bytes()).sum();
+            if bytes as u64 > memory.bytes_max() || others + bytes > RESPONSES_BYTES_MAX {
+                return ReplyMemory::refusal().into();
+            }
+        }
+        build()
+    }
+
     /// Does one slice of the work of each kind of page.
     pub(crate) fn continue_pages(&mut self) {
         let Queries { pages, block_pages, .. } = &mut self.queries;
@@ -559,7 +576,7 @@ impl Shard {
         if !request.is_read() && self.is_possible(&request, session) {
             return self.command(slot, ticket, request, now);
         }
-        let Request { fence, what, .. } = request;
+        let Request { fence, what, memory, .. } = request;
         let query = match what {
             What::See(query) => query,
             What::Do(Command::Delete(delete)) => {
@@ -580,15 +597,21 @@ impl Shard {
         let reply = match query {
             Query::Session(id) => Some(match self.machine.find(id.as_str(), None) {
                 Some(place) => {
-                    let row = self.machine.sessions.get(place).row(id.as_str());
-                    Reply::Session(Box::new(row))
+                    let session = self.machine.sessions.get(place);
+                    let row = || Reply::Session(Box::new(session.row(id.as_str())));
+                    self.within_memory(memory, session.text_bytes(), row)
                 }
                 None => Refusal::from(Code::SessionNotFound).into(),
             }),
             Query::Events(page) => match self.machine.find(page.session.as_str(), None) {
                 Some(_) => {
                     let pages = &mut self.queries.pages;
-                    pages.open((ticket, page), UntilPassed, &self.machine, &mut self.reads)
+                    pages.open(
+                        (ticket, page),
+                        (UntilPassed, memory),
+                        &self.machine,
+                        &mut self.reads,
+                    )
                 }
                 None => Some(Refusal::from(Code::SessionNotFound).into()),
             },
@@ -597,7 +620,12 @@ impl Shard {
                     let page = page.in_log(self.machine.sessions.get(place).last_seq);
                     let pages = &mut self.queries.pages;
                     // A reader that comes from the session's end is opening a chat.
-                    pages.open((ticket, page), UntilDisplaced, &self.machine, &mut self.reads)
+                    pages.open(
+                        (ticket, page),
+                        (UntilDisplaced, memory),
+                        &self.machine,
+                        &mut self.reads,
+                    )
                 }
                 None => Some(Refusal::from(Code::SessionNotFound).into()),
             },
@@ -608,7 +636,7 @@ impl Shard {
                 }
                 None => Some(Refusal::from(Code::SessionNotFound).into()),
             },
-            Query::Context(query) => self.answer_context(ticket, query),
+            Query::Context(query) => self.answer_context(ticket, query, memory),
             // Until this run has written to the log, a write of an earlier run may still reach the
             // disk.
             Query::AppendOutcome(_) | Query::RunAppendOutcome(..)

@@ -228,6 +228,14 @@ impl Owner for Account {
         }
         denial
     }
+
+    fn holder(&self) -> Holder {
+        self.holder
+    }
+
+    fn refused_response(self: Rc<Self>) {
+        self.refused(Reason::Responses);
+    }
 }
 
 /// Omits the core, which refers back to its accounts.

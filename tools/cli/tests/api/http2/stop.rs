@@ -1,4 +1,4 @@
-//! A stop completes the responses of clients that read slowly, and waits for no idle client.
+//! A stop completes the responses of clients that read slowly, and waits for no idle or paused one.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -13,9 +13,13 @@ use serde_json::json;
 use socket2::{SockFilter, SockRef};
 
 use crate::harness::TIMEOUT;
+use crate::harness::http::Request;
 use crate::harness::random::noise;
 use crate::harness::server::Server;
+use crate::harness::session::loose;
 use crate::harness::wait::until;
+
+const EVENTS: &str = "text/event-stream";
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -31,18 +35,21 @@ struct SlowClient(TcpStream);
 
 impl SlowClient {
     fn request(server: &Server, target: &str) -> SlowClient {
-        let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
-        set_socket_recv_buffer_size(&socket, 16 * 1024).unwrap();
-        connect(&socket, &server.address()).unwrap();
-        let mut client = SlowClient(socket.into());
-        client.0.set_read_timeout(Some(TIMEOUT)).unwrap();
+        SlowClient::accepting(server, target, "*/*")
+    }
+
+    fn accepting(server: &Server, target: &str, accept: &str) -> SlowClient {
+        let mut client = SlowClient(narrow(server));
         client.0.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
 
         let window = (6_u32 << 20).swap_bytes().to_le_bytes();
         client.send(SETTINGS, 0, 0, &[&[0, 4], &window[..]].concat());
         client.send(WINDOW_UPDATE, 0, 0, &window);
         let length = u8::try_from(target.len()).unwrap();
-        let head = [&[0x82, 0x86, 0x04, length], target.as_bytes(), b"\x01\x09localhost"].concat();
+        let mut head =
+            [&[0x82, 0x86, 0x04, length], target.as_bytes(), b"\x01\x09localhost"].concat();
+        head.extend([0x0f, 0x04, u8::try_from(accept.len()).unwrap()]);
+        head.extend(accept.bytes());
         client.send(HEADERS, END_STREAM | END_HEADERS, 1, &head);
         client
     }
@@ -71,6 +78,63 @@ impl SlowClient {
             }
         }
     }
+}
+
+/// A connection with a small buffer.
+fn narrow(server: &Server) -> TcpStream {
+    let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+    set_socket_recv_buffer_size(&socket, 16 * 1024).unwrap();
+    connect(&socket, &server.address()).unwrap();
+    let stream = TcpStream::from(socket);
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream
+}
+
+/// Waits until a response is under way, and reads none of it.
+fn await_bytes(stream: &TcpStream) {
+    until("the response begins", || stream.peek(&mut [0; 4096]).is_ok_and(|count| count == 4096));
+}
+
+#[test]
+fn a_stop_does_not_wait_for_a_paused_tail() {
+    // A pause delays one stop, but a wait for the client delays each by five seconds.
+    until("a stop is quick", || {
+        let mut server = Server::start();
+        let id = server.api().session("paused");
+        server.api().append(&id, &loose(&"x".repeat(200_000))).expect(201);
+        let client = SlowClient::accepting(&server, &format!("/v1/sessions/{id}/tail"), EVENTS);
+        await_bytes(&client.0);
+
+        let start = Instant::now();
+        assert!(server.terminate().success());
+        start.elapsed() < Duration::from_secs(5)
+    });
+}
+
+#[test]
+fn paused_readers_of_any_protocol_do_not_hold_a_stop() {
+    let mut server = Server::start();
+    let api = server.api();
+    let mut readers = Vec::new();
+    // The kernel's buffer takes all of the first event, and only a part of the second.
+    for bytes in [200_000, 7_000_000] {
+        let id = api.session("paused");
+        api.append(&id, &loose(&"x".repeat(bytes))).expect(201);
+        let [page, tail] = ["events", "tail"].map(|route| format!("/v1/sessions/{id}/{route}"));
+        readers.push(SlowClient::request(&server, &page).0);
+        readers.push(SlowClient::accepting(&server, &tail, EVENTS).0);
+        let tail = Request::get(&tail);
+        for request in [Request::get(&page), tail.clone().header("accept", EVENTS), tail.upgrade()]
+        {
+            let mut reader = narrow(&server);
+            reader.write_all(&request.bytes()).unwrap();
+            readers.push(reader);
+        }
+    }
+    readers.iter().for_each(await_bytes);
+
+    assert!(server.terminate().success());
+    assert!(!server.log().contains("drain timed out"));
 }
 
 #[test]
