@@ -16,7 +16,7 @@ const SEED_VARIABLES: [&str; 3] = ["IT_SEED", "DRILL_SEED", "PROPTEST_RNG_SEED"]
 const NEEDS_RELEASE: &str = "needs the last release";
 /// The tests that `--short` leaves out, as filters of nextest. Those of the product are slow
 /// variants of other tests, or count the messages that a request costs.
-const LONG_TESTS: [&str; 20] = [
+const LONG_TESTS: [&str; 21] = [
     "(package(starcite-bench) - test(/_the_checks_of_the_client$/))",
     "test(/^storage::io_paths::black_box_tests_/)",
     "test(/_cancellation_on_the_newest_python$/)",
@@ -34,6 +34,7 @@ const LONG_TESTS: [&str; 20] = [
     "test(/^storage::memory::a_start_after_a_kill_/)",
     "test(/^tests::ailments::no_(ailment_in_any_role|two_ailments)_/)",
     "test(/^sick::a_sick_node_/)",
+    "test(/^overload::three_nodes_/)",
     "test(/^cluster::cores::/)",
     "test(/::the_api_server_accepts_each_upgrade$/)",
     "(test(/^cluster::read_rounds::/) - test(/_rights_and_life$|_replays_a_long_answer$/))",

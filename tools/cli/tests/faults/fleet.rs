@@ -237,7 +237,7 @@ pub(crate) fn get(node: usize, target: &str) -> Option<Vec<u8>> {
 
 /// The current binary is that of this build, unless `DRILL_BINARY` names another, such as that of a
 /// package.
-fn binary_or_current(binary: Option<&Path>) -> PathBuf {
+pub(crate) fn binary_or_current(binary: Option<&Path>) -> PathBuf {
     let current = || std::env::var_os("DRILL_BINARY").unwrap_or(BINARY.into()).into();
     binary.map_or_else(current, Path::to_owned)
 }

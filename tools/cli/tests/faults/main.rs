@@ -37,6 +37,8 @@ mod load;
 #[cfg(test)]
 mod network;
 #[cfg(test)]
+mod overload;
+#[cfg(test)]
 mod record;
 #[cfg(test)]
 mod restarts;

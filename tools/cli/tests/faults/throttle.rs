@@ -1,4 +1,4 @@
-//! Limits the disk or the CPU of one process, with control groups of version 1.
+//! Limits the disk, the CPU or the memory of one process, with control groups of version 1.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use rustix::fs::{major, minor};
 /// The period of the CPU limit in microseconds: the kernel's default.
 const PERIOD_MICROS: u32 = 100_000;
 
-/// A limit on a process's writes or CPU time. Dropping it removes the limit.
+/// A limit on a process's writes, CPU time or memory. Dropping it removes the limit.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     parent: PathBuf,
@@ -34,6 +34,15 @@ impl Throttle {
         let quota = PERIOD_MICROS * percent / 100;
         let period = ("cpu.cfs_period_us", PERIOD_MICROS.to_string());
         Throttle::new("cpu", pid, &[period, ("cpu.cfs_quota_us", quota.to_string())])
+    }
+
+    /// Limits the memory that a process takes from now on. The kernel kills it beyond that.
+    ///
+    /// # Errors
+    /// If the machine does not allow or support it.
+    pub(crate) fn memory(pid: u32, bytes: u64) -> io::Result<Throttle> {
+        let limit = ("memory.limit_in_bytes", bytes.to_string());
+        Throttle::new("memory", pid, &[limit, ("memory.swappiness", "0".to_owned())])
     }
 
     fn new(controller: &str, pid: u32, limits: &[(&str, String)]) -> io::Result<Throttle> {
