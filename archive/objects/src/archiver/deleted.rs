@@ -9,28 +9,42 @@ use model::ending::NumberedLife;
 /// For how long they are remembered. A round of the archiver takes minutes at most.
 const MEMORY: Duration = Duration::from_secs(60 * 60);
 
+/// No budget counts this memory, and an id can have thousands of bytes.
+type Fingerprint = [u8; 16];
+
 #[derive(Debug, Default)]
 pub(crate) struct DeletedSessions {
-    known: BTreeSet<NumberedLife>,
+    known: BTreeSet<Fingerprint>,
     /// The same sessions, the oldest deletion first.
-    order: VecDeque<(Duration, NumberedLife)>,
+    order: VecDeque<(Duration, Fingerprint)>,
 }
 
 impl DeletedSessions {
     /// Returns whether the session is new here.
-    pub(crate) fn add(&mut self, incarnation: NumberedLife, now: Duration) -> bool {
-        let is_old = |(at, _): &mut (Duration, NumberedLife)| *at + MEMORY <= now;
-        while let Some((_, incarnation)) = self.order.pop_front_if(is_old) {
-            self.known.remove(&incarnation);
+    pub(crate) fn add(&mut self, incarnation: &NumberedLife, now: Duration) -> bool {
+        let is_old = |(at, _): &mut (Duration, Fingerprint)| *at + MEMORY <= now;
+        while let Some((_, old)) = self.order.pop_front_if(is_old) {
+            self.known.remove(&old);
         }
-        let is_new = self.known.insert(incarnation.clone());
+        let new = fingerprint(incarnation);
+        let is_new = self.known.insert(new);
         if is_new {
-            self.order.push_back((now, incarnation));
+            self.order.push_back((now, new));
         }
         is_new
     }
 
     pub(crate) fn has(&self, incarnation: &NumberedLife) -> bool {
-        self.known.contains(incarnation)
+        self.known.contains(&fingerprint(incarnation))
     }
+}
+
+fn fingerprint(incarnation: &NumberedLife) -> Fingerprint {
+    let NumberedLife { life, number, generation } = incarnation;
+    let mut hasher = blake3::Hasher::new();
+    for part in [life.created_at.0, *number, *generation] {
+        hasher.update(&part.to_le_bytes());
+    }
+    hasher.update(life.session.as_str().as_bytes());
+    *hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes")
 }

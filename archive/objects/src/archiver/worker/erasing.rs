@@ -24,9 +24,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     ) -> ArchiveResult<()> {
         let asked = self.clock.now();
         let _turn = self.turn(incarnation.session()).read().await;
-        if self.deleted.lock().add(incarnation.clone(), self.clock.now())
-            || *what == EraseStep::Writes
-        {
+        if self.deleted.lock().add(incarnation, self.clock.now()) || *what == EraseStep::Writes {
             drop(self.packing.write().await);
             self.cache(incarnation).forget(incarnation);
             self.board.dismiss(incarnation);
