@@ -431,7 +431,7 @@ impl Shard {
             table_index_bytes: tables.iter().map(|table| table.held_bytes()).sum(),
             deletions_pending: self.deletions_pending() as u64,
             leftovers: self.machine.leftovers.len() as u64,
-            tails: self.tails.len() as u64,
+            tails: self.tails.count_of_clients(&self.machine) as u64,
             hot_bytes: self.machine.hot_bytes.held,
             session_bytes: self.machine.budgeted_bytes(),
             chunks_to_repack: self.files.chunks.plain() as u64,

@@ -11,6 +11,7 @@ use model::api::{Event, TailEnd, TailMessage, TailOpen};
 use model::cluster::MemberId;
 use model::error::Code;
 use model::ids::{Duration, GroupId, Instant, Seq};
+use model::intent::INTENT_SESSION;
 use model::limits::{
     QUEUE_SLOTS_KEPT, READ_SLICE_EVENTS, TAIL_BLOCKS_BYTES_MAX, TAIL_CREDIT_BYTES,
     TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD,
@@ -74,8 +75,10 @@ pub(crate) struct Tails {
 }
 
 impl Tails {
-    pub(crate) fn len(&self) -> usize {
-        self.tails.len()
+    /// Omits the tails with which nodes follow the operators' commands.
+    pub(crate) fn count_of_clients(&self, machine: &Machine) -> usize {
+        let commands = machine.sessions.resident(INTENT_SESSION);
+        self.tails.len() - commands.map_or(0, |slot| machine.sessions.get(slot).tails.len())
     }
 
     /// Registers a tail. It opens once its session's `last_seq` is known.
