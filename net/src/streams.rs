@@ -149,9 +149,7 @@ impl Stream<'_> {
         match self.client.ask(call::deletion(self.session.clone(), None)).await {
             Ok(_) => Ok(true),
             Err(problem) if problem.code() == Code::SessionNotFound => {
-                let gateway = &self.client.shared.gateway;
-                let deleted = stream_tombstone::find(gateway, &self.session).await?;
-                Ok(deleted.is_some_and(|stream| self.client.caller.reaches(&stream.creator)))
+                stream_tombstone::is_reached(self.client, &self.session).await
             }
             Err(problem) => Err(problem),
         }

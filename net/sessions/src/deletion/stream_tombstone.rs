@@ -23,14 +23,24 @@ const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
 /// The last deleted stream with an id that had forks.
 #[derive(Debug)]
-pub struct DeletedStream {
-    pub creator: Principal,
+pub(super) struct DeletedStream {
+    creator: Principal,
     pub(super) created_at: Micros,
 }
 
+/// Whether a stream has a tombstone within the caller's reach.
+///
 /// # Errors
 /// The shard's refusal, here and below.
-pub async fn find(gateway: &Gateway, stream: &SessionId) -> Result<Option<DeletedStream>, Problem> {
+pub async fn is_reached(client: &Client<'_>, stream: &SessionId) -> Result<bool, Problem> {
+    let deleted = find(&client.shared.gateway, stream).await?;
+    Ok(deleted.is_some_and(|deleted| client.caller.reaches(&deleted.creator)))
+}
+
+pub(super) async fn find(
+    gateway: &Gateway,
+    stream: &SessionId,
+) -> Result<Option<DeletedStream>, Problem> {
     let tombstone = call::found(gateway.request(call::session(id(stream))).await)?;
     Ok(tombstone.and_then(|row| {
         let created_at = row.title.as_deref()?.parse().ok()?;
