@@ -75,6 +75,10 @@ pub(crate) struct Tails {
 }
 
 impl Tails {
+    pub(crate) fn len(&self) -> usize {
+        self.tails.len()
+    }
+
     /// Omits the tails with which nodes follow the operators' commands.
     pub(crate) fn count_of_clients(&self, machine: &Machine) -> usize {
         let commands = machine.sessions.resident(INTENT_SESSION);
