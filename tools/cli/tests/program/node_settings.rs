@@ -1,7 +1,7 @@
 //! The operator's commands find the settings of the node on their machine.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -94,6 +94,11 @@ fn commands_read_the_file_that_the_node_has_started_with() {
     }
     fs::remove_file(&file).unwrap();
     check(&status(), &["starcite.env is missing", NO_ARCHIVE]);
+
+    let [token, moved] = ["ops-token", "moved"].map(|name| server.data().join(name));
+    fs::rename(&token, &moved).unwrap();
+    symlink(moved, token).unwrap();
+    check(&beside(&server, &["status"]), &["cannot read", "ops-token"]);
 }
 
 #[test]

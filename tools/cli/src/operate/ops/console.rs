@@ -2,10 +2,10 @@
 //! directory. So everyone who can read the directory has access, and no one else.
 
 use std::cell::Cell;
-use std::fs;
+use std::fs::File;
 use std::path::PathBuf;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use model::command::Command;
 use model::error::Code;
@@ -15,6 +15,7 @@ use model::life::Life;
 use model::reconcile::KnownSession;
 use net::{BackendRequest, ClientTls, MarkedLife, MarkedRange, Overview, Position, PositionQuery};
 use node::storage::data_dir::read_manifest;
+use rustix::fs::{Mode, OFlags, open};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use server::ops_files::{ADDRESS_FILE, CERTIFICATE_FILE, TOKEN_FILE};
@@ -386,8 +387,10 @@ impl Console {
     /// Reads a file that the server has written.
     fn left(&self, name: &str) -> Result<String> {
         let place = self.data_dir.join(name);
-        let read = fs::read_to_string(&place).map(|line| line.trim_end().to_owned());
-        read.map_err(|error| {
+        // With a link, the directory's owner could make root send any file as its token.
+        let file = open(&place, OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+        let text = file.map_err(io::Error::from).map(File::from).and_then(io::read_to_string);
+        text.map(|line| line.trim_end().to_owned()).map_err(|error| {
             let why = format!("cannot read {}: {error}", place.display());
             ConsoleError::Failed(Failure::failed(format!(
                 "{why}; is a server running on this directory? Use `--data-dir` to select another one"
