@@ -70,7 +70,7 @@ impl Illness {
     pub(crate) fn of(seed: u64) -> Illness {
         let mut dice = Dice::new(seed, Concern::Illness);
         let (ailment, role) = (dice.pick(&AILMENTS).0, dice.pick(&ROLES).0);
-        let second = Some(dice.pick(&AILMENTS).0).filter(|_| dice.permille(333));
+        let second = dice.permille(333).then(|| dice.pick(&AILMENTS).0);
         Illness { ailment, role, second, drains: dice.permille(500) }
     }
 
