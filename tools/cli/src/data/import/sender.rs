@@ -220,7 +220,7 @@ impl<'a> Sender<'a> {
         current.is_left_out = false;
         current.redactions = self.marks.redactions(self.target, &life)?;
         if part.restored.part.next() <= part.unchanged_seq.0 {
-            let found = self.target.find_readable(session, created_at)?;
+            let found = self.target.find(session, created_at)?;
             current.known_seq = part.unchanged_seq.min(Seq(found.map_or(0, |it| it.last_seq)));
         }
         Ok(current)

@@ -202,7 +202,7 @@ impl Target {
     }
 
     /// Like [`Target::find`], but see [`Target::readable_positions`].
-    pub(crate) fn find_readable(
+    pub(crate) fn find(
         &self,
         session: &SessionId,
         created_at: Micros,

@@ -74,7 +74,7 @@ impl Restoring<'_> {
         }
         self.check_fork(row, last);
         self.short.fetch_add(u64::from(parts.is_short), Ordering::Relaxed);
-        let found = self.target.find_readable(&row.id, row.created_at)?;
+        let found = self.target.find(&row.id, row.created_at)?;
         if found.is_some_and(|found| is_whole(&found, &state, last))
             && (is_current || !may_end_in_run(&archived)?)
         {
