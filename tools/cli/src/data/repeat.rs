@@ -3,7 +3,6 @@
 use clap::{ArgGroup, Args};
 use model::ids::{Micros, SessionId};
 use model::life::Life;
-use net::{FoundSession, PositionQuery};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -153,7 +152,7 @@ fn list<T: DeserializeOwned>(files: &[String], what: &str) -> Result<Vec<T>, Fai
 /// Returns false if the server has none of the events.
 pub(super) fn redact(target: &Target, receipt: &Receipt) -> Result<bool, Failure> {
     let life = Life { session: session(&receipt.id)?, created_at: time(&receipt.created_at)? };
-    let found = holder(target, &receipt.id)?;
+    let found = target.find_all(&[receipt.id.as_str()])?.pop().flatten();
     let Some(found) = found.filter(|it| life.created_at.names(Micros(it.created_at))) else {
         return Ok(false);
     };
@@ -178,19 +177,13 @@ pub(super) fn delete(target: &Target, line: &Deletion) -> Result<bool, Failure> 
         // The response to a deletion has only this time.
         (None, Some(deleted_at)) => {
             let deleted_at = time(deleted_at)?;
-            let found = holder(target, &line.id)?;
+            let found = target.find_all(&[line.id.as_str()])?.pop().flatten();
             found.map(|found| Micros(found.created_at)).filter(|at| *at < deleted_at)
         }
         (None, None) => return Err(Failure::failed(NO_TIME)),
     };
     let Some(created_at) = created_at else { return Ok(false) };
     Ok(target.erase("delete", &Life { session, created_at }, "")?.is_some())
-}
-
-/// The session that has an id now.
-fn holder(target: &Target, id: &str) -> Result<Option<FoundSession>, Failure> {
-    let query = PositionQuery { session: id.to_owned(), created_at: None };
-    Ok(target.positions(&[query])?.pop().and_then(|position| position.found))
 }
 
 fn session(id: &str) -> Result<SessionId, Failure> {

@@ -201,7 +201,7 @@ impl Target {
         }
     }
 
-    /// Like [`Target::find`], but see [`Target::readable_positions`].
+    /// A life of a session on the server; see [`Target::readable_positions`].
     pub(crate) fn find(
         &self,
         session: &SessionId,

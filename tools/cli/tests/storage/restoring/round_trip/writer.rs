@@ -395,7 +395,7 @@ impl Writer {
         self.probes.receipts.push(format!("/v1/redactions/{}", id.encoded));
     }
 
-    fn start_run(&mut self, id: &Id) -> u64 {
+    fn start_run(&self, id: &Id) -> u64 {
         let body = r#"{"ttl_seconds":3600,"worker":"w","on_lost":{"type":"gone","payload":{}}}"#;
         self.send(&post(&id.session("/runs"), body)).expect(201)["run"].as_u64().unwrap()
     }
