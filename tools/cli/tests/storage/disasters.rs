@@ -100,7 +100,7 @@ fn damage_on_every_node() {
     site.set_archive_reachable(true);
     for node in ALL {
         let chunk = chunks(site.node(node)).pop().expect("the long chat has filled a chunk");
-        flip(&chunk, fs::metadata(&chunk).unwrap().len() as usize / 2);
+        flip(&chunk, fs::read(&chunk).unwrap().len() / 2);
     }
 
     restore(&mut site, "Damage on every node").succeeded();
