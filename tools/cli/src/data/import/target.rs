@@ -201,7 +201,7 @@ impl Target {
         }
     }
 
-    /// A life of a session on the server; see [`Target::readable_positions`].
+    /// A life of a session that is about to be sent. See [`Target::readable_positions`].
     pub(crate) fn find(
         &self,
         session: &SessionId,
@@ -219,17 +219,6 @@ impl Target {
         known: Option<&KnownSession>,
     ) -> Result<bool, Failure> {
         self.ask(|console| console.damaged(id, known))
-    }
-
-    /// A life of a session on the server.
-    pub(crate) fn find(
-        &self,
-        session: &SessionId,
-        created_at: Micros,
-    ) -> Result<Option<FoundSession>, Failure> {
-        let query = PositionQuery { session: session.as_str().to_owned(), created_at: None };
-        let found = self.positions(&[query])?.pop().and_then(|position| position.found);
-        Ok(found.filter(|found| found.created_at == created_at.0))
     }
 
     /// Sends parts of different sessions. Returns an outcome for each, in order.
