@@ -276,7 +276,8 @@ impl Outgoing<'_> {
             let is_last = self.is_complete && self.frame.is_empty();
             let bytes = frame.len();
             let queue = || self.stream.send_data(frame, is_last);
-            let queued = if link.is_tail() {
+            // The link counts as a tail only until its body has ended.
+            let queued = if link.is_tail() || self.member.is_some() {
                 self.member.get_or_insert_with(|| self.batch.join()).add(cx, bytes, queue)
             } else {
                 self.batch.send_response();

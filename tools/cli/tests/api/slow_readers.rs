@@ -21,7 +21,6 @@ use crate::harness::session::{Api, loose};
 use crate::harness::wait::until;
 
 const CHARGED: &str = "starcite_memory_layout_response_bytes";
-const REFUSED: &str = "event_store_backpressure";
 const MIB: u64 = 1024 * 1024;
 
 /// Each core has a budget of its own.
@@ -202,9 +201,11 @@ fn a_full_budget_refuses_the_large_reads_of_every_api_and_nothing_else() {
         for request in &large_reads {
             let response = api.call(request);
             assert_eq!(response.status, 429, "{request:?}");
-            assert!(response.text().contains(REFUSED), "{}", response.text());
+            assert!(response.text().contains("large responses"), "{}", response.text());
             assert!(response.header("retry-after").is_some(), "{request:?}");
         }
+
+        api.call(&large_reads[0]).refused(429, "event_store_backpressure");
 
         // Tails end before the event, in the way that makes their clients resume.
         assert!(!has_event(succeeds(events(&format!("{session}/tail?cursor=0")))));
