@@ -71,6 +71,7 @@ mod harness {
     pub(crate) mod directory;
     pub(crate) mod http;
     pub(crate) mod on_three_nodes;
+    pub(crate) mod operator;
     pub(crate) mod random;
     pub(crate) mod server;
     pub(crate) mod session;
