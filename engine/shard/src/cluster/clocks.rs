@@ -91,11 +91,29 @@ pub(crate) struct ClockCheck {
     /// The clock's error in seconds, once samples that followed the doubt have confirmed it. After
     /// a step or a pause of all nodes, the earlier samples accuse each node.
     pub(crate) error_seconds: Option<i64>,
+    /// This clock's offset when a majority last agreed with it. It holds until the clock is set.
+    confirmed_offset: Option<i64>,
+    /// The other clock that is furthest ahead.
+    latest: Option<ClockSample>,
 }
 
 impl ClockCheck {
+    /// The time of a clock that is far ahead of this one, if either of the two may be right.
+    #[inline]
+    pub(crate) fn later_time(&self, now: Now) -> Option<Micros> {
+        let later = self.latest.filter(|it| it.offset() > offset(now).saturating_add(ERROR_MAX))?;
+        let is_confirmed =
+            |confirmed: i64| confirmed.abs_diff(offset(now)) <= ERROR_MAX.unsigned_abs();
+        (!self.confirmed_offset.is_some_and(is_confirmed)).then(|| later.time_at(now.monotonic))
+    }
+
     pub(crate) fn observe(&mut self, samples: &[ClockSample], data_nodes: usize, now: Now) {
         let fresh = || samples.iter().copied().filter(|it| it.is_fresh(now.monotonic));
+        self.latest = fresh().max_by_key(|it| it.offset());
+        if 2 * (1 + fresh().filter(|it| !it.differs_from(now)).count()) > data_nodes {
+            self.confirmed_offset = Some(offset(now));
+        }
+
         // Once the clock is wrong, only agreement ends that. The restart of another node must not,
         // and a clock near the limit must not move its groups with each sample.
         let is_close = |it: ClockSample| it.distance(now) <= ERROR_MAX.unsigned_abs() / 2;

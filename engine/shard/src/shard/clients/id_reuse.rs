@@ -4,17 +4,21 @@
 //! right behind the end of the old one, a command that was checked against the old one could follow
 //! it in the log, and change a session of another tenant. A deleted session with forks also keeps
 //! its id until a [keeper](crate::state::forks::keepers) has its events.
+//!
+//! A new session deletes an expired one with its id on every replica, whatever their clocks say. So
+//! the request also waits until the clocks confirm the expiry, or the leader has taken it back.
 
 use std::collections::BTreeMap;
 
 use model::command::Command;
-use model::expiry::{Expire, ExpiryStep};
+use model::error::{Code, Refusal};
 use model::ids::{Duration, Instant, Now, SessionId};
 use model::limits::{ANSWER_SECONDS, ID_WAITERS_PER_SHARD};
 use model::request::{Request, What};
 use raft::Index;
 
 use crate::effect::Ticket;
+use crate::shard::clients::deadlines::Verdict;
 use crate::shard::jobs::Next;
 use crate::shard::{GroupSlot, Shard};
 use crate::state::forks::keepers::id_is_not_free;
@@ -42,14 +46,20 @@ impl Shard {
     }
 
     /// The session for whose id a request must wait.
-    pub(crate) fn holder_of_id(&self, request: &Request) -> Option<Slot> {
+    pub(crate) fn holder_of_id(&self, request: &Request, now: Now) -> Option<Slot> {
         let What::Do(command) = &request.what else { return None };
         let id = command.makes_session().then(|| command.session())?;
         // A session that is only on disk has not ended, and its end is not proposed.
         let slot = self.machine.sessions.resident(id.as_str())?;
         let is_leaving =
             self.machine.sessions.get(slot).has_ended() && self.machine.leaves_in_steps(slot);
-        (is_leaving || self.waiting.id_reuse.ending.contains_key(id)).then_some(slot)
+        let is_ending = self.waiting.id_reuse.ending.contains_key(id);
+        (is_leaving || is_ending || self.is_expiry_in_doubt(slot, now)).then_some(slot)
+    }
+
+    fn is_expiry_in_doubt(&self, slot: Slot, now: Now) -> bool {
+        self.machine.sessions.get(slot).is_expired()
+            && self.judge_expiry(slot, now).is_some_and(|verdict| verdict != Verdict::Past)
     }
 
     pub(crate) fn wait_for_id(&mut self, ticket: Ticket, request: Request, now: Now) {
@@ -67,10 +77,13 @@ impl Shard {
             self.groups[*group].is_serving() && self.groups[*group].applied().index < *index
         });
         for (until, ticket, request) in std::mem::take(&mut self.waiting.id_reuse.waiters) {
+            let holder = self.holder_of_id(&request, now);
             if until <= now.monotonic {
-                self.turn.replies.push((ticket, id_is_not_free().into()));
-            } else if let Some(holder) = self.holder_of_id(&request) {
-                self.delete_if_expired(holder, now);
+                let is_in_doubt = holder.is_some_and(|it| self.is_expiry_in_doubt(it, now));
+                let refusal = if is_in_doubt { expiry_is_in_doubt() } else { id_is_not_free() };
+                self.turn.replies.push((ticket, refusal.into()));
+            } else if let Some(holder) = holder {
+                self.decide_if_expired(holder, now);
                 self.waiting.id_reuse.waiters.push((until, ticket, request));
             } else {
                 self.ask(ticket, request, now);
@@ -79,16 +92,19 @@ impl Shard {
         }
     }
 
-    /// Begins the deletion of an expired session, which would otherwise follow in an hour.
-    fn delete_if_expired(&mut self, slot: Slot, now: Now) {
-        let (id, session) = (self.machine.sessions.id(slot), self.machine.sessions.get(slot));
-        let is_due = session.is_expired() && !self.waiting.id_reuse.ending.contains_key(id);
-        let Some(expires_at) = session.expires_at().filter(|_| is_due) else { return };
-        let (life, last_seq, step) = (session.life, session.last_seq.0, ExpiryStep::Delete);
-        let expire = Expire { session: id.clone(), life, expires_at, last_seq, step, at: 0 };
-        self.propose_own(self.slot_of(session.group), Command::Expire(Box::new(expire)), now);
-        self.turn.next |= Next::again_if(
-            self.waiting.id_reuse.ending.contains_key(self.machine.sessions.id(slot)),
-        );
+    /// Deletes an expired session or takes its mark back, which would otherwise follow later.
+    fn decide_if_expired(&mut self, slot: Slot, now: Now) {
+        let is_ending = |shard: &Shard| {
+            shard.waiting.id_reuse.ending.contains_key(shard.machine.sessions.id(slot))
+        };
+        if self.machine.sessions.get(slot).is_expired() && !is_ending(self) {
+            self.propose_expiry_step(slot, now);
+            self.turn.next |= Next::again_if(is_ending(self));
+        }
     }
+}
+
+fn expiry_is_in_doubt() -> Refusal {
+    let cause = "the session with this id has expired, but too few nodes' clocks confirm that";
+    Refusal::because(Code::EventStoreBackpressure, cause)
 }

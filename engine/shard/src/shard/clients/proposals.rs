@@ -7,6 +7,7 @@ use model::cluster::MemberId;
 use model::command::{Command, Encoder};
 use model::context::{Action, Change};
 use model::error::{Code, Refusal};
+use model::expiry::Expiry;
 use model::ids::{Micros, Now};
 use model::limits::{RECORD_BYTES_MAX, REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD};
 use model::request::Attempt;
@@ -98,7 +99,9 @@ impl Shard {
         {
             delete.life = self.machine.sessions.get(slot).life;
         }
-        let at = self.time_of_change(&command, now);
+        // A time from a slow clock would end the session early, once the others outvote that clock.
+        let later = self.later_time(now).filter(|_| self.starts_ttl(&command));
+        let at = self.time_of_change(&command, Now { wall: later.unwrap_or(now.wall), ..now });
         let at = if command.makes_session() { self.birth(slot, &command, at) } else { at };
         command.set_at(at.0);
         let encoder = &mut self.proposals.encoder;
@@ -139,6 +142,18 @@ impl Shard {
             self.note_ending(slot, &command);
             self.wake(slot);
         }
+    }
+
+    /// Whether a session's TTL may count from the time of a command.
+    fn starts_ttl(&self, command: &Command) -> bool {
+        let set = match command {
+            Command::CreateSession(create) => create.fields.expiry,
+            _ => command.patch().and_then(|patch| patch.expiry).flatten(),
+        };
+        let sessions = &self.machine.sessions;
+        let slot = sessions.find(command.session().as_str());
+        matches!(set, Some(Expiry::After(_)))
+            || slot.is_some_and(|slot| sessions.get(slot).ttl_seconds().is_some())
     }
 
     /// The time of a command. The archive orders the states of a session by `updated_at`, unless

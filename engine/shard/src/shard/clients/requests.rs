@@ -371,18 +371,19 @@ impl Shard {
         {
             return self.refuse(ticket, UNKNOWN);
         }
-        if self.holder_of_id(&request).is_some() {
+        let found = request.session().and_then(|id| self.machine.sessions.find(id.as_str()));
+        if let (Some(found), What::Do(command)) = (found, &request.what) {
+            self.expire_before(found, command, now);
+        }
+        if self.holder_of_id(&request, now).is_some() {
             return self.wait_for_id(ticket, request, now);
         }
-        let session = self.session_of(&request);
+        let session = found.map(|found| self.machine.sessions.get(found));
         match request.what {
             What::Do(command)
                 if self.is_possible(&request, session)
                     && is_admitted(&request, session).is_ok() =>
             {
-                if session.is_some_and(|session| session.expiry().is_some()) {
-                    self.expire_before(&command, now);
-                }
                 self.propose(slot, ticket, command, request.attempt.as_deref(), now);
             }
             what => {

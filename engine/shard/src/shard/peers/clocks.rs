@@ -2,7 +2,7 @@
 //! [wrong clock](crate::cluster::clocks) dates no command, and gives up its leaderships.
 
 use model::cluster::NameTag;
-use model::ids::{Now, ShardId};
+use model::ids::{Micros, Now, ShardId};
 
 use crate::cluster::clocks::{ClockRange, ClockSample};
 use crate::cluster::peer::PeerMessage;
@@ -29,6 +29,12 @@ impl Shard {
     #[inline]
     pub(crate) fn trusts_clock(&self, now: Now) -> bool {
         self.health.clock.range.contains(now)
+    }
+
+    /// See [`ClockCheck::later_time`](crate::cluster::clocks::ClockCheck::later_time).
+    #[inline]
+    pub(crate) fn later_time(&self, now: Now) -> Option<Micros> {
+        self.health.clock.later_time(now)
     }
 
     /// Called before each round of pulses.

@@ -31,6 +31,8 @@ pub(crate) struct ExpiredOnDisk {
 struct Waiting {
     seen_at: Instant,
     load_at: Instant,
+    /// A receipt can file a session under a second before its expiry.
+    expires_at: Micros,
 }
 
 impl ExpiredOnDisk {
@@ -39,6 +41,7 @@ impl ExpiredOnDisk {
         self.order.remove(&(known.load_at, second));
         known.seen_at = known.seen_at.max(new.seen_at);
         known.load_at = known.load_at.max(new.load_at);
+        known.expires_at = known.expires_at.max(new.expires_at);
         self.order.insert((known.load_at, second));
     }
 
@@ -50,7 +53,7 @@ impl ExpiredOnDisk {
     }
 
     pub(crate) fn postpone(&mut self, second: u64, load_at: Instant) {
-        self.add(second, Waiting { seen_at: Instant::ZERO, load_at });
+        self.add(second, Waiting { load_at, ..Waiting::default() });
     }
 
     /// Forgets a second whose sessions were loaded, unless some have left again for a later time.
@@ -76,19 +79,32 @@ fn only_awaits_deletion<'a>(
         && receipts.all(|receipt| receipt.erased_at.is_some())
 }
 
+/// When this process saw a session expired, and its expiry, if it has its mark.
+fn expiry_times(session: &Session) -> Option<(Instant, Micros)> {
+    let expiry = session.expiry().filter(|it| it.marked_at.is_some())?;
+    Some((expiry.seen_at, session.expires_at()?))
+}
+
 impl Machine {
-    /// Has the shard look now at the sessions that it saw expired by some time.
-    pub(crate) fn hurry_expired(&mut self, seen_until: Instant, now: Instant) {
+    /// Has the shard look now at some expired sessions, chosen by when it saw them expired and by
+    /// their expiry.
+    pub(crate) fn hurry_expired(
+        &mut self,
+        is_wanted: impl Fn(Instant, Micros) -> bool,
+        now: Instant,
+    ) {
         let is_due = |slot: &Slot| {
-            let expiry = self.sessions.living(*slot).and_then(Session::expiry);
-            expiry.is_some_and(|it| it.marked_at.is_some() && it.seen_at <= seen_until)
+            let times = self.sessions.living(*slot).and_then(expiry_times);
+            times.is_some_and(|(seen_at, expires_at)| is_wanted(seen_at, expires_at))
         };
         for slot in self.times.slots_from(None).filter(is_due).collect::<Vec<_>>() {
             self.times.set(slot, now);
         }
 
         let ExpiredOnDisk { seconds, order } = &mut self.residency.expired;
-        for (second, waiting) in seconds.iter_mut().filter(|(_, it)| it.seen_at <= seen_until) {
+        for (second, waiting) in
+            seconds.iter_mut().filter(|(_, it)| is_wanted(it.seen_at, it.expires_at))
+        {
             order.remove(&(waiting.load_at, *second));
             waiting.load_at = waiting.load_at.min(now);
             order.insert((waiting.load_at, *second));
@@ -110,10 +126,11 @@ impl Machine {
 
     /// Keeps the times of a session that is about to leave memory, if it has expired.
     pub(super) fn keep_expiry_times(&mut self, slot: Slot) {
-        let expiry = self.sessions.get(slot).expiry().filter(|it| it.marked_at.is_some());
-        let Some(seen_at) = expiry.map(|expiry| expiry.seen_at) else { return };
+        let Some((seen_at, expires_at)) = expiry_times(self.sessions.get(slot)) else { return };
         let (due, load_at) = self.due_of(slot).zip(self.times.get(slot)).expect("it may wait");
-        self.residency.expired.add(due.0 / SECOND.as_micros(), Waiting { seen_at, load_at });
+        self.residency
+            .expired
+            .add(due.0 / SECOND.as_micros(), Waiting { seen_at, load_at, expires_at });
     }
 
     /// Gives them back to a session that was loaded.
