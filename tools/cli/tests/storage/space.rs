@@ -254,7 +254,7 @@ fn check_recovery_with_large_records(layout: &str) {
     let text = |chat: u64, n: u64| json!({"text": noise(1_000 * chat + n, 2_000)});
     for chat in 0..100 {
         let metadata = json!({"prompt": [noise(chat, 150_000)]});
-        let id = format!("chat-{chat}");
+        let id = format!("large-{chat}");
         api.post("/v1/sessions", &json!({"id": id, "metadata": metadata})).expect(201);
         let events: Vec<_> =
             (0..300).map(|n| json!({"type": "t", "payload": text(chat, n)})).collect();
@@ -277,7 +277,7 @@ fn check_recovery_with_large_records(layout: &str) {
     }
     for chat in (0..100).step_by(9) {
         let payloads =
-            api.events(&format!("chat-{chat}")).into_iter().map(|mut it| it["payload"].take());
+            api.events(&format!("large-{chat}")).into_iter().map(|mut it| it["payload"].take());
         assert!(payloads.eq((0..300).map(|n| text(chat, n))), "chat {chat}");
     }
     drop(server);
