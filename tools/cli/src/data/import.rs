@@ -54,7 +54,7 @@ pub(crate) type Give<'a> = dyn FnMut(Part) -> Result<(), Failure> + 'a;
 
 /// What an import has skipped of its inputs.
 #[derive(Debug, Default)]
-pub(crate) struct Skipped {
+struct Skipped {
     /// Lines of chats that cannot be read.
     invalid: u64,
     /// Damaged places in exports.
@@ -113,7 +113,7 @@ impl Skipped {
 
     /// # Errors
     /// If a session was damaged.
-    pub(crate) fn complete(&self) -> Result<(), Failure> {
+    fn complete(&self) -> Result<(), Failure> {
         let Some(first) = &self.first_damage else { return Ok(()) };
         let count = self.damaged;
         Err(Failure::failed(format!(
@@ -217,19 +217,21 @@ fn read_any(
 ) -> Result<(), Failure> {
     let detected = utf_8(input).and_then(chats::detect);
     match detected.map_err(|error| Failure::failed(format!("{name}: {error}")))? {
-        (Form::Export, input) => read(name, input, skipped, restrict, give),
+        (Form::Export, input) => {
+            read(name, input, &mut |id, damage| skipped.note(id, damage), restrict, give)
+        }
         (Form::Chats, input) => chats::read(name, input, target, &mut skipped.invalid, give),
     }
 }
 
-/// Reads one export to its end.
+/// Reads one export to its end. `skip` gets each damaged place, and its session if that is known.
 ///
 /// # Errors
 /// If the input is no export or not a whole one, with the position.
 pub(crate) fn read(
     name: &str,
     input: impl BufRead,
-    skipped: &mut Skipped,
+    skip: &mut impl FnMut(Option<SessionId>, String),
     restrict: &Restrict<'_>,
     give: &mut impl FnMut(Part) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -241,14 +243,14 @@ pub(crate) fn read(
                 let taken = parts.line(text);
                 taken.map_err(|what| values.wrong(what))?;
                 for Damaged { session, why } in parts.pass_on(restrict, give)? {
-                    skipped.note(session, values.wrong(why).to_string());
+                    skip(session, values.wrong(why).to_string());
                 }
             }
             Err(failure) if parts.is_within_export() => {
                 parts.skip(failure.to_string());
                 for Damaged { session, why } in parts.pass_on(restrict, give)? {
                     let whose = session.as_ref().map(|id| format!(", in session {id}"));
-                    skipped.note(session, why + &whose.unwrap_or_default());
+                    skip(session, why + &whose.unwrap_or_default());
                 }
             }
             Err(failure) => return Err(failure),

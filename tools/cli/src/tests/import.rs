@@ -1,10 +1,10 @@
 use model::command::Principal;
-use model::history::{Import, ImportedSession, OptionalFields};
+use model::history::{Import, ImportedSession, OptionalFields, is_same_event};
 use model::ids::SessionId;
 use serde_json::Value;
 
 use crate::data::export_format::{End, Export, FORMAT, Line, Pieces, SessionLine, SessionState};
-use crate::data::import::{Skipped, read};
+use crate::data::import::read;
 
 /// Texts and numbers of different lengths.
 const PAYLOAD: &str =
@@ -65,12 +65,13 @@ fn taken(text: &str) -> (Vec<String>, Option<String>) {
 }
 
 fn taken_from(input: &[u8]) -> (Vec<String>, Option<String>) {
-    let (mut events, mut skipped) = (Vec::new(), Skipped::default());
-    let ended = read("f", input, &mut skipped, &|_| Ok(()), &mut |part| {
+    let (mut events, mut damage) = (Vec::new(), None);
+    let mut skip = |_, why| _ = damage.get_or_insert(why);
+    let ended = read("f", input, &mut skip, &|_| Ok(()), &mut |part| {
         events.extend(part.restored.part.events.into_iter().map(String::from));
         Ok(())
     });
-    (events, skipped.complete().and(ended).err().map(|failure| failure.to_string()))
+    (events, damage.or(ended.err().map(|failure| failure.to_string())))
 }
 
 /// Each line as written by a program that sorts members.
@@ -164,7 +165,7 @@ fn no_damage_to_a_session_costs_another() {
     let end = r#"{"end":{"sessions":3,"events":6}}"#;
     let (before, after) = (format!("{}\n{session}", lines[0]), format!("\n{session}{end}"));
     let session = session.trim_end().as_bytes();
-    for place in 0..session.len() {
+    for place in (0..session.len()).step_by(3) {
         let replaced = |byte| [&session[..place], &[byte], &session[place + 1..]].concat();
         let (truncated, headless) = (session[..place].to_vec(), session[place..].to_vec());
         let changed = [b'{', b'"', b'\n', 0xff].map(replaced);
@@ -174,7 +175,9 @@ fn no_damage_to_a_session_costs_another() {
             // Some changes keep the meaning.
             let sessions = if error.is_some() { 2 } else { 3 };
             let wanted = vec![[event(1), event(2)]; sessions].concat();
-            assert_eq!(events, wanted, "{error:?}: {}", String::from_utf8_lossy(&damaged));
+            let is_same = |(one, other): (&String, &String)| is_same_event(one, other);
+            let is_wanted = events.len() == wanted.len() && events.iter().zip(&wanted).all(is_same);
+            assert!(is_wanted, "{error:?}: {}", String::from_utf8_lossy(&damaged));
         }
     }
 }

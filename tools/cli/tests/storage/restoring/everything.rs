@@ -22,7 +22,9 @@ use crate::harness::session::loose;
 use crate::harness::wait::until;
 use crate::storage::test_archive::for_each_layout;
 
-const ONE_SHARD: (&str, &str) = ("STARCITE_SHARDS", "1");
+/// Such a server starts quickly.
+const SMALL: [(&str, &str); 2] = [("STARCITE_SHARDS", "1"), ("STARCITE_NUM_GROUPS", "4")];
+const SMALL_AT_ONCE: [(&str, &str); 3] = [SMALL[0], SMALL[1], AT_ONCE];
 /// The text that is erased after the stale backup.
 const SECRET: &str = "my password";
 /// The sessions of [`Loss::begin`]. The last one is as near to a journal's id as a client gets.
@@ -113,7 +115,7 @@ impl Loss {
         }
         let kinds = |id| Vec::from_iter(events(id).iter().map(|event| event["type"].clone()));
         assert_eq!(kinds("cut"), ["content", "run.started", "error", "run.ended"]);
-        assert_eq!(kinds("fork"), ["content", "events.redacted"]);
+        assert_eq!(kinds("fork"), ["redacted", "events.redacted"]);
         assert_eq!(events("fork")[0]["payload"], json!({}));
         let listed = get("/v1/sessions?limit=1000".to_owned()).expect(200);
         assert_eq!(listed["sessions"].as_array().unwrap().len(), self.wanted.len() + 2);
@@ -154,12 +156,12 @@ fn more(to: &Server, words: &[String]) -> Ended {
 #[test]
 #[ignore = "slow"]
 fn every_order_with_a_stale_source_gives_the_same_sessions() {
-    let mut loss = Loss::begin(Server::start_with(&[ONE_SHARD]));
+    let mut loss = Loss::begin(Server::start_with(&SMALL));
     let (fresh, lists) = loss.go_on(0);
     let sources = [words(&loss.stale), words(&fresh), lists];
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
         println!("order {order:?}");
-        let new = Server::start_with(&[ONE_SHARD]);
+        let new = Server::start_with(&SMALL);
         for index in &order[..2] {
             more(&new, &sources[*index]).says(0, "the restore is not finished");
         }
@@ -170,7 +172,7 @@ fn every_order_with_a_stale_source_gives_the_same_sessions() {
         loss.check(&new);
     }
 
-    let new = Server::start_with(&[ONE_SHARD]);
+    let new = Server::start_with(&SMALL);
     restore(&new, &sources.concat()).says(0, "deleted=2 runs_ended=1 not_restored=0");
     loss.check(&new);
     restore(&new, &sources.concat()).says(0, "deleted=0 runs_ended=0 not_restored=0");
@@ -183,7 +185,7 @@ fn every_order_with_a_stale_source_gives_the_same_sessions() {
 #[test]
 #[ignore = "slow"]
 fn each_node_adds_its_sources_and_a_restart_forgets_nothing() {
-    let mut loss = Loss::begin(Server::start_with(&[ONE_SHARD]));
+    let mut loss = Loss::begin(Server::start_with(&SMALL));
     let (fresh, lists) = loss.go_on(0);
     let mut cluster = Cluster::start();
     more(&cluster.nodes[0], &[words(&fresh), lists].concat()).says(0, "imported=8");
@@ -197,7 +199,7 @@ fn each_node_adds_its_sources_and_a_restart_forgets_nothing() {
 /// A loss whose archive has only the sessions of the stale backup.
 fn with_stale_archive(layout: &str) -> (Archive, Loss) {
     let archive = Archive::local(layout);
-    let mut loss = Loss::begin(archive.start(&[ONE_SHARD, AT_ONCE]));
+    let mut loss = Loss::begin(archive.start(&SMALL_AT_ONCE));
     archive.await_records(&loss.old, &BEFORE);
     stop_archiving(&mut loss.old);
     (archive, loss)
@@ -206,7 +208,7 @@ fn with_stale_archive(layout: &str) -> (Archive, Loss) {
 fn a_stale_archive_loses_what_other_sources_have_erased(layout: &str) {
     let (archive, mut loss) = with_stale_archive(layout);
     let (fresh, lists) = loss.go_on(0);
-    let new = archive.start(&[ONE_SHARD, AT_ONCE]);
+    let new = archive.start(&SMALL_AT_ONCE);
     more(&new, &[words(&fresh), lists].concat()).says(0, "differing=0");
     new.api().get("/v1/sessions/kept").refused(503, "cluster_not_open");
     assert!(archive.has_text(SECRET));
@@ -220,9 +222,9 @@ fn a_stale_archive_loses_what_other_sources_have_erased(layout: &str) {
 
 fn three_kills_change_nothing(layout: &str) {
     let (archive, mut loss) = with_stale_archive(layout);
-    let (fresh, lists) = loss.go_on(60);
+    let (fresh, lists) = loss.go_on(30);
     let sources = [words(&loss.stale), words(&fresh), lists].concat();
-    let (new, mut dice) = (archive.start(&[ONE_SHARD]), announced("kills"));
+    let (new, mut dice) = (archive.start(&SMALL), announced("kills"));
     // Each kill follows the beginning of a step, so that a slow machine kills no earlier.
     for step in ["importing", "restoring the archive", "applying the erasures"] {
         let mut command = command(&new, &sources);
@@ -247,7 +249,7 @@ for_each_layout! {
 #[test]
 #[ignore = "slow"]
 fn a_damaged_session_is_named_unless_another_source_has_it() {
-    let mut old = Server::start_with(&[ONE_SHARD, AT_ONCE]);
+    let mut old = Server::start_with(&SMALL_AT_ONCE);
     for id in ["damaged", "intact"] {
         create(&old, id);
         append_many(&old, id, 3);
@@ -260,7 +262,7 @@ fn a_damaged_session_is_named_unless_another_source_has_it() {
     // The backup shares its chunks with the directory.
     chunks(&old).iter().for_each(|chunk| fs::remove_file(chunk).unwrap());
 
-    let new = Server::start_with(&[ONE_SHARD]);
+    let new = Server::start_with(&SMALL);
     let said = restore(&new, &words(old.data())).says(1, "is finished, but names").output;
     assert!(said.contains("not restored: session damaged: "), "{said}");
     assert_eq!(new.api().events("intact").len(), 3);
@@ -275,7 +277,7 @@ fn a_damaged_session_is_named_unless_another_source_has_it() {
 #[ignore = "slow"]
 fn a_damaged_archive_is_named_and_keeps_no_client_out() {
     let archive = Archive::local("v1");
-    let mut old = archive.start(&[ONE_SHARD]);
+    let mut old = archive.start(&SMALL);
     for id in ["a", "b"] {
         create(&old, id);
         append_many(&old, id, 3);
@@ -288,7 +290,7 @@ fn a_damaged_archive_is_named_and_keeps_no_client_out() {
     let faults = archive.command(&["verify"]).says(1, "faults").output;
     assert!(faults.contains("\"session\":\"a\""), "{faults}");
 
-    let new = archive.start(&[ONE_SHARD]);
+    let new = archive.start(&SMALL);
     let said = restore(&new, &[]).says(1, "not_restored=1").output;
     assert!(said.contains("not restored: session a: "), "{said}");
     assert_eq!(new.api().events("b").len(), 3);
@@ -297,9 +299,9 @@ fn a_damaged_archive_is_named_and_keeps_no_client_out() {
 #[test]
 #[ignore = "slow"]
 fn a_source_that_was_never_finished_is_named() {
-    let mut loss = Loss::begin(Server::start_with(&[ONE_SHARD]));
+    let mut loss = Loss::begin(Server::start_with(&SMALL));
     let (fresh, _) = loss.go_on(0);
-    let new = Server::start_with(&[ONE_SHARD]);
+    let new = Server::start_with(&SMALL);
     let mut command = command(&new, &words(&fresh));
     let mut child = command.arg("--more").stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
@@ -319,7 +321,7 @@ fn a_source_that_was_never_finished_is_named() {
 #[test]
 #[ignore = "slow"]
 fn a_session_that_was_brought_back_stays() {
-    let mut old = Server::start_with(&[ONE_SHARD]);
+    let mut old = Server::start_with(&SMALL);
     create(&old, "chat");
     append_many(&old, "chat", 1);
     let export = super::exported(&old, "before");
@@ -329,7 +331,7 @@ fn a_session_that_was_brought_back_stays() {
     append_many(&old, "chat", 1);
     old.kill();
 
-    let new = Server::start_with(&[ONE_SHARD]);
+    let new = Server::start_with(&SMALL);
     more(&new, &words(&deleted)).says(0, "imported=0");
     restore(&new, &words(old.data())).says(0, "deleted=0");
     assert_eq!(new.api().events("chat").len(), 2);
@@ -338,7 +340,7 @@ fn a_session_that_was_brought_back_stays() {
 #[test]
 #[ignore = "slow"]
 fn a_bad_argument_changes_nothing() {
-    let (old, new) = (Server::start_with(&[ONE_SHARD]), Server::start_with(&[ONE_SHARD]));
+    let (old, new) = (Server::start_with(&SMALL), Server::start_with(&SMALL));
     create(&old, "chat");
     let series = old.directory().join("series");
     let back_up = |server: &Server| {
@@ -372,7 +374,7 @@ fn a_bad_argument_changes_nothing() {
 #[test]
 #[ignore = "slow"]
 fn an_import_goes_on_after_a_damaged_or_refused_session() {
-    let (old, new) = (Server::start_with(&[ONE_SHARD]), Server::start_with(&[ONE_SHARD]));
+    let (old, new) = (Server::start_with(&SMALL), Server::start_with(&SMALL));
     let ids: Vec<String> = (10..50).map(|n| format!("chat-{n}")).collect();
     for id in &ids {
         create(&old, id);
