@@ -42,7 +42,7 @@ fn it_names_its_session_in_every_request() {
     assert_eq!(socket.join("1", "tail:s", &json!({"created_at": KEPT}))["status"], "ok");
     let lines =
         Request::post(&target("append", KEPT)).header("content-type", "application/x-ndjson");
-    assert_eq!(api.call(&lines.body("{\"type\":\"t\",\"payload\":{}}\n")).status, 201);
+    assert_eq!(api.call(&lines.body("{\"type\":\"t\",\"payload\":{}}\n")).status, 200);
     let receipt = api.post(&target("redact", KEPT), &json!({"from": 1, "to": 1})).expect(200);
     assert_eq!(receipt["created_at"], EXACT);
 

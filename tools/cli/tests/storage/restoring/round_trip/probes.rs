@@ -10,8 +10,8 @@ use crate::harness::server::Server;
 use crate::harness::session::Api;
 use crate::harness::wait::until;
 
-/// How far an erasure is depends on the server's own files.
-const PROGRESS: [&str; 2] = ["erased_at", "waiting_for"];
+/// These members tell how far the server's own erasure and its own archive are.
+const PROGRESS: [&str; 4] = ["erased_at", "waiting_for", "archived_seq", "committed_cursor"];
 const HEADERS: [&str; 5] =
     ["content-type", "stream-next-offset", "stream-closed", "producer-epoch", "producer-seq"];
 const TIME_BYTES: usize = "2026-01-31T12:00:00.000000Z".len();
@@ -65,8 +65,16 @@ impl Probe {
         let Some(object) = Json::parse(&response.body).ok().filter(|json| json.is_object()) else {
             return response.body.escape_ascii().to_string();
         };
+        self.members(object)
+    }
+
+    fn members(&self, object: Json<'_>) -> String {
         let counts = |name: &str| self.member.map_or(!PROGRESS.contains(&name), |own| own == name);
         let members = object.members().filter(|(name, _)| counts(name)).map(|(name, value)| {
+            if name == "events" && value.text().contains("\"committed_cursor\"") {
+                let receipts = value.as_array().unwrap().into_iter();
+                return receipts.map(|receipt| self.members(receipt)).collect::<String>();
+            }
             if name != "kept_by" {
                 return format!("{name}={} ", value.text());
             }

@@ -248,7 +248,8 @@ impl Writer {
     }
 
     fn context(&mut self, api: &str, metadata_bytes: usize) {
-        let id = self.odd_id();
+        // These APIs refuse NUL in an id.
+        let id = Id::new(&self.odd_name().replace('\0', "0"));
         let path = format!("/v1/{api}/{}", id.encoded);
         let policy = r#"{"strategy":"skip_parts","config":{"limit":4}}"#;
         let metadata =
@@ -410,7 +411,11 @@ impl Writer {
     }
 
     fn odd_id(&mut self) -> Id {
-        Id::new(&format!("{}{}", self.next_number(), self.dice.pick(&ODD_TEXTS)))
+        Id::new(&self.odd_name())
+    }
+
+    fn odd_name(&mut self) -> String {
+        format!("{}{}", self.next_number(), self.dice.pick(&ODD_TEXTS))
     }
 
     fn next_number(&mut self) -> u64 {
