@@ -18,6 +18,9 @@ pub(crate) fn unique(name: &str) -> String {
     format!("{name}-{}", COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
+/// Why a new cluster refuses clients before it knows what its archive has.
+pub(crate) const UNCONFIRMED: &str = "have not confirmed that the archive is empty";
+
 /// A client of one server, or of a cluster's nodes in turn.
 #[derive(Debug)]
 pub(crate) struct Api {
@@ -59,9 +62,20 @@ impl Api {
         Ok(response)
     }
 
-    /// Sends a request; retries if the server had closed the idle connection.
+    /// Sends a request. A new cluster holds it only briefly for its first look at the archive, and
+    /// a busy machine can starve the archiver for longer, so that refusal is retried.
     pub(crate) fn call(&self, request: &Request) -> Response {
         let address = self.address();
+        let mut response = None;
+        until("the new cluster has looked at its archive", || {
+            let latest = response.insert(self.call_reconnecting(address, request));
+            latest.status != 503 || !latest.text().contains(UNCONFIRMED)
+        });
+        response.expect("it was sent")
+    }
+
+    /// Retries if the server had closed the idle connection.
+    fn call_reconnecting(&self, address: SocketAddr, request: &Request) -> Response {
         let kept = self.connections.borrow().contains_key(&address);
         match self.ask(address, request) {
             Err(error) if kept && is_closed(&error) => self.ask(address, request),

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 use services::{MemoryStore, Rules};
@@ -14,12 +14,13 @@ use crate::harness::cluster::Cluster;
 use crate::harness::http::Request;
 use crate::harness::operator::{ask, insists, metric, run, says};
 use crate::harness::server::Server;
-use crate::harness::session::loose;
+use crate::harness::session::{UNCONFIRMED, loose};
 use crate::harness::wait::{throughout, until};
 
 const CLOSED: &str = "cluster_not_open";
 const ADVICE: &str = "check that the right volume is mounted, and that the archive's prefix is";
 const UNRESTORED: &str = "has sessions that this cluster has not restored";
+const HOLD: Duration = Duration::from_secs(8);
 
 /// A stopped server whose archive has its chat `old`.
 fn lost(archive: &Archive) -> Server {
@@ -35,7 +36,7 @@ fn lost(archive: &Archive) -> Server {
 #[track_caller]
 fn assert_closed(server: &Server, finding: &str) {
     until(finding, || {
-        let response = server.api().get("/v1/sessions/old");
+        let response = server.api().try_call(&Request::get("/v1/sessions/old")).unwrap();
         assert_eq!(response.status, 503, "{response:?}");
         response.text().contains(CLOSED) && response.text().contains(finding)
     });
@@ -176,7 +177,12 @@ fn a_client_and_an_import_wait_for_the_first_look_at_an_empty_archive() {
 
     let server = Archive::bucket(&store, "packed").start(&[]);
     thread::scope(|scope| {
-        let client = scope.spawn(|| create(&server, "first"));
+        let client = scope.spawn(|| {
+            let began = Instant::now();
+            let create = Request::post("/v1/sessions").json(&json!({}));
+            let response = server.api().try_call(&create).unwrap();
+            assert!(response.status == 201 || began.elapsed() >= HOLD, "{response:?}");
+        });
         let import = scope.spawn(|| import(&server, &[&export]).says(0, "imported=1"));
         throughout(Duration::from_millis(300), "both wait", || {
             !client.is_finished() && !import.is_finished()
@@ -198,14 +204,14 @@ fn a_router_and_a_replaced_disk_learn_from_the_others_whether_the_cluster_is_ope
     }
     let mut cluster = cluster.started();
     cluster.nodes[..2].iter().for_each(|node| assert_closed(node, UNRESTORED));
-    cluster.nodes[2..].iter().for_each(|node| assert_closed(node, "have not confirmed"));
+    cluster.nodes[2..].iter().for_each(|node| assert_closed(node, UNCONFIRMED));
     replace_disk(&mut cluster, 0);
     assert_closed(&cluster.nodes[0], UNRESTORED);
 
     until("the order is recorded", || run(&cluster.nodes[3], &["ops", "open"]).0 == 0);
     let serves = |node: &Server| {
         until("the node serves", || {
-            let response = node.api().get("/v1/sessions/old");
+            let response = node.api().try_call(&Request::get("/v1/sessions/old")).unwrap();
             assert!(!response.text().contains(CLOSED), "{response:?}");
             response.status == 404
         });
