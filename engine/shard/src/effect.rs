@@ -224,17 +224,14 @@ pub struct EraseBlocks {
     pub kept: BTreeSet<u64>,
     /// The values of a table, or the evicted blocks of a chunk. With any, no other field counts.
     pub values: Vec<Range<u64>>,
+    /// Whether only their space is wanted, and their content may stay.
+    pub only_frees: bool,
 }
 
 impl EraseBlocks {
     pub(crate) fn at_places(file: FileName, values: Vec<Range<u64>>, placement: Placement) -> Self {
         let (sessions, ranges, kept) = Default::default();
-        EraseBlocks { file, sessions, ranges, placement, kept, values }
-    }
-
-    /// Whether only the space of the blocks is wanted, and their content may stay.
-    pub fn are_evicted(&self) -> bool {
-        matches!(self.file, FileName::Chunk(_)) && !self.values.is_empty()
+        EraseBlocks { file, sessions, ranges, placement, kept, values, only_frees: false }
     }
 
     /// Whether the blocks of a session are erased, except those that are kept.

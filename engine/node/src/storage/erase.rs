@@ -52,7 +52,7 @@ fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<Erased> {
         match file.metadata()?.nlink() {
             1 => overwrite(&file, &parts)?,
             // A copy would take space instead of freeing any.
-            _ if blocks.are_evicted() => {}
+            _ if blocks.only_frees => {}
             _ => overwrite_copy(&file, dir, blocks.file, &parts)?,
         }
     }

@@ -307,6 +307,7 @@ fn short_parts_free_their_blocks_once_the_neighbours_are_erased_too() {
     fs::write(&path, &expected).unwrap();
     let mut erase = |first: u64| {
         bench.done(Work::Erase(Box::new(EraseBlocks {
+            only_frees: false,
             file,
             sessions: Arc::default(),
             kept: Default::default(),

@@ -32,6 +32,7 @@ use self::space::Space;
 use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId, ReadSource};
 use crate::files::checkpoint::{Head, covered};
 use crate::files::file_writer::{FileState, FileWriter};
+use crate::tables::keys::Key;
 use crate::tables::table::Table;
 use crate::tables::{DAMAGED_PAGES_MAX, TableDamage};
 use crate::wal::LogIdentity;
@@ -72,6 +73,8 @@ pub(crate) struct FileSet {
     obsolete: Vec<(Barrier, u64)>,
     /// The same for blocks in chunks that stay.
     obsolete_blocks: Vec<(Barrier, EraseBlocks)>,
+    /// The keys of large records whose earlier versions no merge has room to drop.
+    pub(crate) rewritten_records: BTreeSet<Key>,
     /// The file in which the disk is overwriting blocks, and whether those are obsolete ones.
     erasing: Option<FileName>,
     is_freeing_blocks: bool,
@@ -172,6 +175,7 @@ impl FileSet {
             compressed: None,
             obsolete: Vec::new(),
             obsolete_blocks: Vec::new(),
+            rewritten_records: BTreeSet::new(),
             erasing: None,
             is_freeing_blocks: false,
             unnamed,
@@ -351,8 +355,7 @@ impl FileSet {
         let is_due = self.obsolete_blocks.last().is_some_and(|it| self.has_no_file_before(it.0));
         if is_due && let Some((_, blocks)) = self.obsolete_blocks.pop_if(|_| self.erasing.is_none())
         {
-            self.erase(blocks);
-            self.is_freeing_blocks = true;
+            self.free(blocks);
         }
     }
 
@@ -417,11 +420,22 @@ impl FileSet {
         assert_eq!(self.erasing, None, "the disk overwrites one file at a time");
         assert!(!self.is_open(blocks.file), "only a complete file is overwritten");
         if let FileName::Table(_) = blocks.file {
-            let is_alone = self.locks.is_held(Lock::Values) && !self.locks.is_rewriting_tables();
+            let is_alone = (blocks.only_frees || self.locks.is_held(Lock::Values))
+                && !self.locks.is_rewriting_tables();
             assert!(is_alone, "no merge copies the values");
         }
         self.erasing = Some(blocks.file);
         self.ops.push(DiskOp::EraseBlocks(blocks));
+    }
+
+    /// Frees parts of a file that nothing refers to. No job waits for the outcome.
+    pub(crate) fn free(&mut self, blocks: EraseBlocks) {
+        self.erase(EraseBlocks { only_frees: true, ..blocks });
+        self.is_freeing_blocks = true;
+    }
+
+    pub(crate) fn is_erasing(&self) -> bool {
+        self.erasing.is_some()
     }
 
     /// Whether the disk is busy with obsolete blocks, so that no job can have others overwritten.

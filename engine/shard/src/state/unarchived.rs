@@ -75,6 +75,15 @@ struct FirstLook {
     stale: usize,
 }
 
+/// The bounds of one step of that scan.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ScanStep {
+    /// The records that it may read from tables.
+    pub(crate) records: usize,
+    /// The records that the disk has room to write again.
+    pub(crate) dirtied_max: usize,
+}
+
 /// What an archive lacks of a group's sessions.
 #[derive(Debug, Default)]
 struct Backlog {
@@ -179,7 +188,7 @@ impl Machine {
         (archive, led): (ArchiveId, &[GroupId]),
         source: &mut dyn PageSource,
         is_crowded: bool,
-        records: usize,
+        step: ScanStep,
     ) -> Result<bool, Unread> {
         self.archiving.take_if(|known| known.archive != archive);
         let known = self.archiving.get_or_insert_with(|| Archiving::new(archive));
@@ -188,10 +197,11 @@ impl Machine {
         let is_stuck = is_crowded && 0 < known.led_sessions();
         let waits = |look: &FirstLook| {
             let is_slow = is_stuck || (look.is_repeated && is_full);
-            look.is_walking() && ((is_slow && clock < look.step_at) || clock < look.retry_at)
+            let pauses = (is_slow && clock < look.step_at) || clock < look.retry_at;
+            (look.is_walking() && pauses) || (look.are_times_known && step.dirtied_max == 0)
         };
         let Some(mut look) = known.first_look.take_if(|look| !waits(look)) else { return Ok(true) };
-        let slots = self.next_to_scan(&mut look, archive, source, records);
+        let slots = self.next_to_scan(&mut look, archive, source, step);
         let known = self.archiving.as_mut().expect("it was just set");
         if let Ok(slots) = &slots {
             let are_surplus = look.is_repeated && is_full;
@@ -229,15 +239,17 @@ impl Machine {
         look: &mut FirstLook,
         archive: ArchiveId,
         source: &mut dyn PageSource,
-        records: usize,
+        step: ScanStep,
     ) -> Result<Vec<Slot>, Unread> {
+        let most = if look.are_times_known { step.dirtied_max } else { usize::MAX };
         if let Some(walk) = &mut look.walk {
-            return self.walk(source, walk.in_steps_of(records));
+            return self.walk(source, walk.in_steps_of(step.records.min(most)));
         }
         let after = look.cursor.take();
         let next = self.sessions.after(after.as_ref().map(SessionId::as_str));
-        let slots: Vec<Slot> = next.take(SESSIONS_PER_TURN).map(|(_, slot)| slot).collect();
-        look.cursor = slots.get(SESSIONS_PER_TURN - 1).map(|it| self.sessions.id(*it).clone());
+        let count = SESSIONS_PER_TURN.min(most);
+        let slots: Vec<Slot> = next.take(count).map(|(_, slot)| slot).collect();
+        look.cursor = slots.get(count - 1).map(|it| self.sessions.id(*it).clone());
         if look.cursor.is_none() && !self.residency.tables.files.is_empty() {
             let is_filed = self.residency.awaited == Some(archive);
             let section = if is_filed { Section::Unarchived } else { Section::Records };

@@ -39,6 +39,7 @@ impl Bench {
 
     fn erase_first_block(&mut self) {
         self.done(Work::Erase(Box::new(EraseBlocks {
+            only_frees: false,
             file: TABLE,
             sessions: Default::default(),
             kept: Default::default(),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::ids::{ArchiveId, GroupId};
+use model::limits::BLOCK_BYTES;
 
 use super::other_keys::OtherKeys;
 use super::{Flush, Stage};
@@ -20,10 +21,13 @@ use crate::state::residency::changes::Flushed;
 use crate::state::residency::stored_record::put_record;
 use crate::tables::Tables;
 use crate::tables::builder::FilterPlan;
+use crate::tables::keys::Key;
 use crate::tables::table::Table;
 
 /// The work of a key, in bytes.
 const KEY_WORK: usize = 64;
+/// A value of this size covers a whole block of the disk, wherever it begins.
+const LARGE_RECORD_BYTES: usize = 2 * BLOCK_BYTES;
 
 /// How a flush writes tables.
 #[derive(Debug, Default)]
@@ -45,6 +49,8 @@ pub(crate) struct PublishedTables {
     pub(crate) archives: BTreeMap<ArchiveId, u64>,
     /// Bytes of the flush's own tables.
     pub(crate) written: u64,
+    /// The keys of its large records that have earlier versions.
+    pub(crate) rewritten: Vec<Key>,
 }
 
 #[derive(Debug)]
@@ -63,6 +69,7 @@ pub(super) struct Records {
     /// The record whose events are being written, and the place of its first block in the chunk.
     current: Option<(Flushed, usize)>,
     others: OtherKeys,
+    rewritten: Vec<Key>,
 }
 
 impl Records {
@@ -99,6 +106,7 @@ impl Records {
             left_for_table: 0,
             current: None,
             others: OtherKeys::default(),
+            rewritten: Vec::new(),
         }
     }
 
@@ -118,6 +126,7 @@ impl Records {
             sessions,
             archives,
             written,
+            rewritten: self.rewritten,
         }
     }
 
@@ -127,6 +136,9 @@ impl Records {
         let writer = self.writer.as_mut().expect("a table is being written");
         if before.exists || after.exists {
             writer.put(key, after.exists.then_some(value));
+        }
+        if before.exists && value.len() >= LARGE_RECORD_BYTES {
+            self.rewritten.push(key.clone());
         }
         if before != after {
             self.others.add(key, &record.id, before, after);

@@ -40,6 +40,7 @@ use crate::state::machine::UNKNOWN;
 use crate::state::residency::loading::Reach;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
+use crate::state::unarchived::ScanStep;
 use crate::state::unarchived::page::PageDraft;
 use crate::tables::Unread;
 
@@ -154,11 +155,12 @@ impl Shard {
                 Ok(true)
             } else {
                 self.options.limit_backlog(&mut self.machine);
+                let dirtied_max = self.room_to_scan(request.archive, now);
                 self.machine.knows_unarchived(
                     (request.archive, &groups),
                     &mut self.pages,
                     is_crowded,
-                    records,
+                    ScanStep { records, dirtied_max },
                 )
             };
             self.queries.archivers_wait = knows == Err(Unread::Pending);

@@ -3,10 +3,11 @@
 //! A watermark takes a few bytes of the log, but the next flush writes the session's whole record
 //! again. On a full disk, watermarks therefore leave room for the eviction that they permit, whose
 //! flush then writes each record once. The archiver repeats the others, and they fit once that
-//! eviction has freed space.
+//! eviction has freed space. The first scan for a new archive rewrites records too, and waits in
+//! the same way.
 
 use model::command::Command;
-use model::ids::{Duration, Instant, Now, SessionId};
+use model::ids::{ArchiveId, Duration, Instant, Now, SessionId};
 use raft::Index;
 
 use crate::shard::{GroupSlot, Shard};
@@ -14,10 +15,6 @@ use crate::state::machine::Machine;
 use crate::state::residency::changes::RECORD_OVERHEAD_BYTES;
 use crate::state::session::Session;
 
-/// The free space that a watermark leaves, as a multiple of the unflushed records.
-const MARGIN_FACTOR: u64 = 2;
-/// The same for the watermark of a pack. It permits no eviction, so others must fit after it.
-const PACK_MARGIN_FACTOR: u64 = 4;
 /// How long watermarks are refused before a flush makes way for them. No eviction follows the
 /// admitted ones if all their events must stay.
 const EVICTION_WAIT: Duration = Duration::from_secs(30);
@@ -37,27 +34,13 @@ struct Proposed {
     record_bytes: u64,
 }
 
-/// The room for the watermarks of one command.
-#[derive(Debug)]
-struct Budget {
-    spare_bytes: u64,
-    unflushed_record_bytes: u64,
-    margin_bytes_max: u64,
-    taken_bytes: u64,
-    is_exceeded: bool,
-}
-
-impl Budget {
-    fn take(&mut self, bytes: u64, margin_factor: u64) -> bool {
-        let taken = self.taken_bytes + bytes;
-        let margin = margin_factor * (self.unflushed_record_bytes + taken);
-        let fits = bytes == 0 || taken + margin.min(self.margin_bytes_max) <= self.spare_bytes;
-        if fits {
-            self.taken_bytes = taken;
-        }
-        self.is_exceeded |= !fits;
-        fits
-    }
+/// What a change of a record leads to.
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    /// Events can leave the disk after it.
+    Last,
+    /// A scan, or the watermark of a pack. It gets less room, since the last step must still fit.
+    Earlier,
 }
 
 impl Shard {
@@ -70,18 +53,21 @@ impl Shard {
         now: Now,
     ) -> bool {
         self.count_watermarks();
-        let (machine, space) = (&self.machine, &self.files.space);
-        let mut budget = Budget {
-            spare_bytes: space.spare_bytes(machine.flush_bytes()),
-            unflushed_record_bytes: machine.dirty_record_bytes() + space.promised.watermark_bytes,
-            margin_bytes_max: 2 * space.reserve().room_to_rewrite(),
-            taken_bytes: 0,
-            is_exceeded: false,
+        let machine = &self.machine;
+        let [last_room, earlier_room] = [Step::Last, Step::Earlier].map(|it| self.room_for(it));
+        let (mut taken, mut is_exceeded) = (0, false);
+        let mut take = |bytes: u64, room: u64| {
+            let fits = bytes == 0 || taken + bytes <= room;
+            if fits {
+                taken += bytes;
+            }
+            is_exceeded |= !fits;
+            fits
         };
         let admitted = match command {
             Command::MarkLives(lives) => {
                 lives.marks.retain(|mark| {
-                    budget.take(record_bytes(machine, &mark.session, |_| false), MARGIN_FACTOR)
+                    take(record_bytes(machine, &mark.session, |_| false), last_room)
                 });
                 lives.marks.len()
             }
@@ -89,8 +75,8 @@ impl Shard {
                 let archive = packed.archive;
                 packed.marks.retain(|mark| {
                     let is_repeated = |session: &Session| session.repeats(archive, mark);
-                    let factor = if mark.is_stored { MARGIN_FACTOR } else { PACK_MARGIN_FACTOR };
-                    budget.take(record_bytes(machine, &mark.session, is_repeated), factor)
+                    let room = if mark.is_stored { last_room } else { earlier_room };
+                    take(record_bytes(machine, &mark.session, is_repeated), room)
                 });
                 packed.marks.len()
             }
@@ -98,16 +84,51 @@ impl Shard {
         };
 
         let index = self.groups[group].node.status().last.next();
-        let record_bytes = budget.taken_bytes;
-        self.proposals.watermarks.proposed.push(Proposed { group, index, record_bytes });
-        self.files.space.promised.watermark_bytes += record_bytes;
-        if budget.is_exceeded {
+        self.proposals.watermarks.proposed.push(Proposed { group, index, record_bytes: taken });
+        self.files.space.promised.watermark_bytes += taken;
+        if is_exceeded {
             if admitted > 0 {
                 self.propose_own(group, command.clone(), now);
             }
             self.flush_if_watermarks_wait(now);
         }
-        !budget.is_exceeded
+        !is_exceeded
+    }
+
+    /// The sessions that the next step of the scan for an archive may visit.
+    pub(super) fn room_to_scan(&mut self, archive: ArchiveId, now: Now) -> usize {
+        let machine = &self.machine;
+        if machine.awaited_archive() == Some(archive) {
+            return usize::MAX;
+        }
+        let room = self.room_for(Step::Earlier);
+        let resident_average = machine.record_bytes() + RECORD_OVERHEAD_BYTES;
+        if room < resident_average {
+            self.flush_if_watermarks_wait(now);
+            return 0;
+        }
+        // Memory may have only the small sessions.
+        let tables = machine.residency.tables.files.iter().map(|table| table.bytes());
+        let stored_average = tables.sum::<u64>() / machine.session_count().max(1);
+        let sessions = room / resident_average.max(stored_average);
+        usize::try_from(sessions.max(1)).unwrap_or(usize::MAX)
+    }
+
+    /// The bytes of further records that may become dirty.
+    fn room_for(&self, step: Step) -> u64 {
+        let space = &self.files.space;
+        let spare = space.spare_bytes(self.machine.flush_bytes());
+        let dirty = self.machine.dirty_record_bytes() + space.promised.watermark_bytes;
+        let eviction = space.reserve().room_to_rewrite();
+        // A full shard flushes by itself once it has as much to write as an eviction may.
+        let (margin_factor, dirty_max) = match step {
+            Step::Last => (2, eviction * 3 / 4),
+            Step::Earlier => (4, eviction * 3 / 8),
+        };
+        // What stays free is a multiple of all dirty records, or enough for two evictions.
+        let beside_multiple = spare.saturating_sub(margin_factor * dirty) / (margin_factor + 1);
+        let room = beside_multiple.max(spare.saturating_sub(2 * eviction));
+        if space.no_space_to_write() { room.min(dirty_max.saturating_sub(dirty)) } else { room }
     }
 
     /// Releases the room of the watermarks that were applied, lost, or not proposed after all.

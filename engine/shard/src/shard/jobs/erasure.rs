@@ -559,6 +559,7 @@ impl Pass {
             ranges,
             placement: parts.options.placement,
             values: Vec::new(),
+            only_frees: false,
         });
         self.step = Step::Chunk(chunk);
     }

@@ -187,7 +187,10 @@ fn published(parts: &mut Parts, head: &Head, tables: PublishedTables, has_merged
 
 /// Takes the tables of a durable checkpoint. Returns the others.
 fn adopt_tables(parts: &mut Parts, published: PublishedTables) -> Vec<FileName> {
-    let PublishedTables { tables, sessions, archives, written } = published;
+    let PublishedTables { tables, sessions, archives, written, rewritten } = published;
+    if parts.files.space.no_space() || !parts.options.has_room_to_merge(parts.files, written) {
+        parts.files.rewritten_records.extend(rewritten);
+    }
     parts.facts.table_bytes_flushed += written;
     parts.machine.sessions.unflushed_keys.end_flush();
     #[cfg(feature = "sabotage")]

@@ -1,12 +1,15 @@
 //! Keeps the tables few. One merge or rebuild runs at a time. Its output replaces its inputs with
 //! the next checkpoint, so the tables in memory are always those that a start would find.
 
+mod overridden;
+
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
 use model::ids::{Duration, Instant, Now};
 
+use self::overridden::Overridden;
 use super::{Next, Notice, Offered};
 use crate::effect::{DiskOp, Facts, FileName};
 use crate::files::file_set::locks::{Lock, Token};
@@ -49,6 +52,7 @@ pub(crate) struct TableMerges {
     /// A table that a merge could not read, and until when only later tables are merged.
     unreadable: Option<(FileName, Instant)>,
     dead_keys: DeadKeys,
+    overridden: Overridden,
 }
 
 #[derive(Debug)]
@@ -69,7 +73,9 @@ impl Running {
 
 impl TableMerges {
     pub(crate) fn has_work(&self, files: &FileSet, facts: &Facts) -> bool {
-        self.settled_at != Some(facts.checkpoints) || files.damage.wants_rebuild
+        self.settled_at != Some(facts.checkpoints)
+            || files.damage.wants_rebuild
+            || self.overridden.has_work(files)
     }
 
     /// Notes that lists have stepped over dead keys, which may make a merge due.
@@ -81,7 +87,9 @@ impl TableMerges {
     pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
         let Some((running, _)) = &mut self.running else {
             self.discard_without_checkpoint(parts.files, now);
-            return self.begin(parts, now);
+            let next = self.begin(parts, now);
+            let has_values = self.overridden.has_work(parts.files);
+            return if has_values { next | self.overridden.work(parts) } else { next };
         };
         let state = running.files().last().map(|file| parts.files.state(*file));
         // The log needs the room more.
@@ -138,7 +146,9 @@ impl TableMerges {
             return Next::At(self.retry_at);
         }
         let residency = &*parts.residency;
-        let waits = residency.is_superseding || parts.files.space.no_space_to_write();
+        let waits = residency.is_superseding
+            || parts.files.space.no_space_to_write()
+            || parts.files.is_freeing_blocks();
         if waits || !parts.files.locks.is_available(Lock::Merge) {
             return Next::Idle;
         }
@@ -225,9 +235,16 @@ impl TableMerges {
     }
 }
 
+impl Options {
+    /// Whether the disk has room for a copy of tables, beside the log's next segments.
+    pub(crate) fn has_room_to_merge(&self, files: &FileSet, table_bytes: u64) -> bool {
+        files.space.has_free(table_bytes + 3 * self.segment_bytes)
+    }
+}
+
 fn has_room_to_copy(parts: &Parts, tables: &[Arc<Table>]) -> bool {
     let bytes: u64 = tables.iter().map(|table| table.bytes()).sum();
-    parts.wal.has_begun() && parts.files.space.has_free(bytes + 3 * parts.options.segment_bytes)
+    parts.wal.has_begun() && parts.options.has_room_to_merge(parts.files, bytes)
 }
 
 fn complete(parts: &mut Parts, inputs: Range<usize>, outputs: Vec<Arc<Table>>, lock: Token) {

@@ -15,8 +15,10 @@ use crate::tests::state::records::{ARCHIVE, point};
 use crate::tests::world::{FakeArchive, World, append, blank, creation, id, options};
 
 const CHATS: u64 = 40;
-const METADATA_BYTES: usize = 5_000;
-const EVENT_BYTES: usize = 20_000;
+/// Only the earlier versions of large records are freed, so three of the small ones fit an event.
+const SMALL_METADATA_BYTES: usize = 3_000;
+const LARGE_METADATA_BYTES: usize = 9_000;
+const EVENT_BYTES: usize = 24_000;
 /// The reserve then has 96 KiB.
 const SEGMENT_BYTES: u64 = 512 * 1024;
 const SECOND: u64 = 1_000_000;
@@ -32,12 +34,12 @@ fn chat(number: u64) -> String {
 }
 
 /// A full shard with all chats in one chunk. The archive has their events, without watermarks.
-fn full_world() -> World {
+fn full_world(metadata_bytes: usize) -> World {
     let mut world = World::of(Options { segment_bytes: SEGMENT_BYTES, ..options(2, 1 << 24) });
     let mut archive = FakeArchive { id: ARCHIVE.0, ..FakeArchive::default() };
     for number in 0..CHATS {
         let name = chat(number);
-        let metadata = format!(r#"{{"text":"{}"}}"#, noise(number, METADATA_BYTES)).into();
+        let metadata = format!(r#"{{"text":"{}"}}"#, noise(number, metadata_bytes)).into();
         world.answer(creation(Create { metadata, ..blank(&name) }));
         world.append(append(&name, None, &noise(CHATS + number, EVENT_BYTES))).unwrap();
         let events = all(&mut world, &name).into_iter().map(|event| (event.seq, event));
@@ -115,10 +117,12 @@ impl World {
 
     fn check_recovery(&mut self, layout: Layout) {
         let has_recovered = (0..200).any(|_| {
+            self.backlog(ARCHIVE);
+            let is_scanned = self.shard.machine.awaited_archive() == Some(ARCHIVE);
             let are_marked = self.mark_all(layout) && self.mark_all(layout);
             self.order_eviction();
             (0..4).for_each(|_| self.pass(SECOND / 4));
-            are_marked && !self.shard.no_space()
+            is_scanned && are_marked && !self.shard.no_space()
         });
         assert!(has_recovered, "{layout:?}: {:?}", self.shard.files.space);
         self.append(append(&chat(0), None, "x")).unwrap();
@@ -136,17 +140,19 @@ impl World {
 #[test]
 fn watermarks_and_evictions_take_turns_until_the_disk_has_room() {
     for layout in [Layout::V1, Layout::Packed] {
-        let mut world = full_world();
-        assert!(!world.mark_all(layout), "the reserve does not cover all records");
-        world.check_recovery(layout);
-        world.restart().check_events(0);
+        for metadata_bytes in [SMALL_METADATA_BYTES, LARGE_METADATA_BYTES] {
+            let mut world = full_world(metadata_bytes);
+            assert!(!world.mark_all(layout), "the reserve does not cover all records");
+            world.check_recovery(layout);
+            world.restart().check_events(0);
+        }
     }
 }
 
 #[test]
 fn a_crash_during_an_eviction_from_a_full_disk_loses_nothing() {
     for steps in (1..).step_by(2) {
-        let mut world = full_world();
+        let mut world = full_world(LARGE_METADATA_BYTES);
         world.mark_all(Layout::V1);
         world.order_eviction();
         let is_over = world.run_some(steps);
@@ -161,7 +167,7 @@ fn a_crash_during_an_eviction_from_a_full_disk_loses_nothing() {
 
 #[test]
 fn an_erasure_waits_while_the_disk_frees_evicted_blocks() {
-    let mut world = full_world();
+    let mut world = full_world(SMALL_METADATA_BYTES);
     world.mark_all(Layout::V1);
     world.disk.hold_erasures = true;
     world.order_eviction();

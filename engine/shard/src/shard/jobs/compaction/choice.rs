@@ -24,11 +24,18 @@ pub(super) struct Share {
     pub(super) leaving: BTreeMap<u32, u64>,
     /// What an eviction in place would free. It is counted only on a full disk.
     pub(super) hole_bytes: u64,
+    /// What new copies of its sessions' records would take.
+    pub(super) record_bytes: u64,
 }
 
 impl Share {
     pub(super) fn is_worth_rewriting(&self) -> bool {
         !self.leaving.is_empty() && self.is_worth_rewriting_for(self.leaving.values().sum())
+    }
+
+    /// Whether its rewrite may take more room than it frees.
+    pub(super) fn costs_room(&self) -> bool {
+        !self.is_worth_rewriting() && self.leaving.values().sum::<u64>() < self.record_bytes
     }
 
     fn is_worth_rewriting_for(&self, leaving: u64) -> bool {

@@ -84,6 +84,7 @@ impl Shares {
         if let Some(choice) = in_place.filter(|choice| !choice.chunks.is_empty()) {
             return choice;
         }
+        let shares = || shares().filter(|(_, share)| !(space.no_space() && share.costs_room()));
         let (step, free) = (space.reserve().room_to_rewrite(), space.free_bytes().unwrap_or(0));
         // Twice that room still leaves enough for a small flush.
         let rooms = [step, 2 * step].into_iter().filter(|_| space.no_space());
@@ -228,6 +229,7 @@ impl Survey {
         // The server's own sessions are never archived, and count as its state.
         let is_own = is_reserved(machine.sessions.id(slot).as_str());
         let (mut is_counted, has_damaged_fork) = (is_own, machine.lacks_forks(slot));
+        let mut record_bytes = machine.rewrite_bytes(slot);
         let has_holes = parts.files.space.no_space()
             && !has_damaged_fork
             && evictable.gains_by_holes(machine, slot);
@@ -239,6 +241,7 @@ impl Survey {
             let up_to = |last: Seq| bytes_up_to(session, place, last);
             share.blocks += 1;
             share.bytes += all;
+            share.record_bytes += std::mem::take(&mut record_bytes);
             held.sessions += u64::from(!std::mem::replace(&mut is_counted, true));
             if evictable.differs || extent.first <= evictable.after || has_damaged_fork {
                 held.blocked += all;

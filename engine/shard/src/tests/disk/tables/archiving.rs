@@ -12,11 +12,14 @@ use model::request::Query;
 use super::{SECOND, chat, with_chats};
 use crate::start::records::BlockingPages;
 use crate::state::residency::loading::Reach;
+use crate::state::unarchived::ScanStep;
 use crate::tables::cache::PageCache;
 use crate::tables::page::Page;
 use crate::tables::table::Table;
 use crate::tables::{PageSource, Unread};
 use crate::tests::world::{World, append, id};
+
+const STEP: ScanStep = ScanStep { records: 64, dirtied_max: usize::MAX };
 
 const CHATS: usize = 40;
 const ARCHIVE: ArchiveId = ArchiveId(7);
@@ -101,8 +104,12 @@ fn only_one_start_reads_the_sessions_that_were_flushed_before_the_scan() {
 #[test]
 fn a_follower_unloads_its_backlog_and_finds_it_again_as_a_leader() {
     let mut world = with_one_lacking();
-    let knows =
-        world.shard.machine.knows_unarchived((ARCHIVE, &[]), &mut PageCache::default(), false, 64);
+    let knows = world.shard.machine.knows_unarchived(
+        (ARCHIVE, &[]),
+        &mut PageCache::default(),
+        false,
+        STEP,
+    );
     assert_eq!(knows, Ok(true));
     world.shard.options.session_cache_bytes = Some(0);
     world.rest();
@@ -120,7 +127,7 @@ fn a_follower_keeps_its_budget_while_it_scans_for_a_new_archive() {
     while !is_complete {
         let (is_crowded, shard) = (world.shard.is_crowded(), &mut world.shard);
         let mut pages = BlockingPages::new(&world.disk);
-        let knows = shard.machine.knows_unarchived((ARCHIVE, &[]), &mut pages, is_crowded, 64);
+        let knows = shard.machine.knows_unarchived((ARCHIVE, &[]), &mut pages, is_crowded, STEP);
         is_complete = shard.machine.awaited_archive().is_some();
         // The scan is faster than flushes, unless it pauses.
         if knows == Ok(true) || world.shard.machine.residency.changes.dirty() == 0 {
@@ -138,7 +145,7 @@ fn a_node_that_comes_to_lead_during_its_scan_reports_the_backlog_on_disk() {
     let mut world = with_chats(2_000).restart_from_checkpoint();
     let scan = |world: &mut World, led: &[GroupId]| {
         let mut pages = BlockingPages::new(&world.disk);
-        world.shard.machine.knows_unarchived((ARCHIVE, led), &mut pages, false, 64) == Ok(true)
+        world.shard.machine.knows_unarchived((ARCHIVE, led), &mut pages, false, STEP) == Ok(true)
     };
     let mut unloaded = 0;
     while unloaded < 200 {
