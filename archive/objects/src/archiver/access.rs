@@ -12,12 +12,16 @@ pub const ARCHIVE_FAILING_AFTER: Duration = Duration::from_secs(30);
 /// interval. The node may have nothing else to write, for example because it leads no group.
 pub const ARCHIVE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OperationNumber(u64);
+
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     /// The start of the first operation that has failed since the last successful write.
     failed_since: Option<Duration>,
-    /// Since when operations of each kind have been running while none of them has ended.
-    waiting_since: BTreeMap<ArchiveOperation, Duration>,
+    /// The running operations that have begun since that write, each with its start.
+    running: BTreeMap<OperationNumber, (ArchiveOperation, Duration)>,
+    next: OperationNumber,
 }
 
 impl Access {
@@ -29,15 +33,22 @@ impl Access {
         self.time_in_doubt(now) >= ARCHIVE_PROBE_INTERVAL
     }
 
-    pub(crate) fn on_start(&mut self, operation: ArchiveOperation, now: Duration) {
+    pub(crate) fn on_start(
+        &mut self,
+        operation: ArchiveOperation,
+        now: Duration,
+    ) -> OperationNumber {
+        let number = self.next;
+        self.next = OperationNumber(number.0 + 1);
         if operation.is_needed_to_write() {
-            self.waiting_since.entry(operation).or_insert(now);
+            self.running.insert(number, (operation, now));
         }
+        number
     }
 
-    /// An operation may succeed without a write, so its end does not outdate a failure.
-    pub(crate) fn on_end(&mut self, operation: ArchiveOperation) {
-        self.waiting_since.remove(&operation);
+    /// An operation may succeed without storing events, so its end excuses no other one.
+    pub(crate) fn on_end(&mut self, number: OperationNumber) {
+        self.running.remove(&number);
     }
 
     pub(crate) fn on_failure(&mut self, operation: ArchiveOperation, now: Duration) {
@@ -48,12 +59,13 @@ impl Access {
 
     /// The archive has stored something for this node.
     pub(crate) fn on_stored(&mut self) {
-        *self = Access::default();
+        self.failed_since = None;
+        self.running.clear();
     }
 
     /// The archive has stored a probe. That says nothing about a write that still waits.
     pub(crate) fn on_probe_stored(&mut self) {
-        if !self.waiting_since.contains_key(&ArchiveOperation::Write) {
+        if self.running.values().all(|(operation, _)| *operation != ArchiveOperation::Write) {
             self.on_stored();
         }
     }
@@ -63,6 +75,7 @@ impl Access {
     }
 
     fn in_doubt_since(&self) -> Option<Duration> {
-        self.waiting_since.values().copied().chain(self.failed_since).min()
+        let oldest = self.running.values().next().map(|(_, since)| *since);
+        oldest.into_iter().chain(self.failed_since).min()
     }
 }

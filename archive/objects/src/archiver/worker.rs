@@ -20,6 +20,7 @@ use model::limits::{
 };
 use tokio::sync::{Mutex, RwLock, Semaphore};
 
+use crate::archiver::access::OperationNumber;
 use crate::archiver::backend::Backend;
 use crate::archiver::cache::ReadCache;
 use crate::archiver::clock::{Clock, backoff};
@@ -276,8 +277,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         operation: ArchiveOperation,
         work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
     ) -> ArchiveResult<T> {
-        self.board.access().on_start(operation, self.clock.now());
-        let _running = RunningOperation { board: &self.board, operation };
+        let number = self.board.access().on_start(operation, self.clock.now());
+        let _running = RunningOperation { board: &self.board, number };
         self.retry(operation, &work).await
     }
 
@@ -334,11 +335,11 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 /// Ends an operation even if its future is dropped. No probe would end that wait.
 struct RunningOperation<'a> {
     board: &'a StatusBoard,
-    operation: ArchiveOperation,
+    number: OperationNumber,
 }
 
 impl Drop for RunningOperation<'_> {
     fn drop(&mut self) {
-        self.board.access().on_end(self.operation);
+        self.board.access().on_end(self.number);
     }
 }

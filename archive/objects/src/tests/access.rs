@@ -63,12 +63,14 @@ fn a_hanging_write_counts_until_another_one_is_stored() {
     access.on_start(ArchiveOperation::Read, Duration::ZERO);
     assert!(!access.is_failing(ARCHIVE_FAILING_AFTER));
 
-    access.on_start(ArchiveOperation::Write, Duration::ZERO);
-    assert!(access.is_failing(ARCHIVE_FAILING_AFTER));
+    let hanging = access.on_start(ArchiveOperation::Write, Duration::ZERO);
+    let counter = access.on_start(ArchiveOperation::Write, Duration::from_secs(1));
+    access.on_end(counter);
+    assert!(access.is_failing(ARCHIVE_FAILING_AFTER), "a write without events excuses nothing");
     access.on_probe_stored();
     assert!(access.is_failing(ARCHIVE_FAILING_AFTER), "a probe does not excuse it");
     access.on_failure(ArchiveOperation::Write, ARCHIVE_FAILING_AFTER);
-    access.on_end(ArchiveOperation::Write);
+    access.on_end(hanging);
     assert!(access.is_failing(ARCHIVE_FAILING_AFTER), "its timeout does not restart the clock");
 
     access.on_stored();
