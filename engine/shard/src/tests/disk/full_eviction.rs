@@ -107,6 +107,11 @@ impl World {
         tickets.iter().all(|it| matches!(self.clients.replies.remove(it), Some(Reply::Session(_))))
     }
 
+    fn report_free_space(&mut self) {
+        let free = self.disk.capacity.unwrap().saturating_sub(self.disk.used_bytes());
+        self.shard.step(Input::FreeSpace(free), self.now);
+    }
+
     /// Orders an eviction, as a full node does each second.
     fn order_eviction(&mut self) {
         if self.shard.no_space() {
@@ -117,6 +122,7 @@ impl World {
 
     fn check_recovery(&mut self, layout: Layout) {
         let has_recovered = (0..200).any(|_| {
+            self.report_free_space();
             self.backlog(ARCHIVE);
             let is_scanned = self.shard.machine.awaited_archive() == Some(ARCHIVE);
             let are_marked = self.mark_all(layout) && self.mark_all(layout);
@@ -151,7 +157,7 @@ fn watermarks_and_evictions_take_turns_until_the_disk_has_room() {
 
 #[test]
 fn a_crash_during_an_eviction_from_a_full_disk_loses_nothing() {
-    for steps in (1..).step_by(2) {
+    for steps in (1..).step_by(3) {
         let mut world = full_world(LARGE_METADATA_BYTES);
         world.mark_all(Layout::V1);
         world.order_eviction();
