@@ -12,7 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
-use self::generator::{Load, Pace};
+use self::generator::{Load, NUMBER, Pace};
 use crate::fleet::binary_or_current;
 use crate::ground::{alone, rest, size};
 use crate::harness::TIMEOUT;
@@ -22,7 +22,7 @@ use crate::harness::http::socket::retry_interrupted;
 use crate::harness::http::{Request, Response};
 use crate::harness::random::noise;
 use crate::harness::server::Server;
-use crate::harness::session::{Api, loose};
+use crate::harness::session::{Api, loose, unique};
 use crate::harness::wait::until;
 use crate::throttle::Throttle;
 
@@ -81,7 +81,7 @@ impl Caller {
         request.header("authorization", &format!("Bearer {}", self.token))
     }
 
-    /// Repeats a request while a cluster elects. A repeated append may be stored twice.
+    /// Repeats a request while a cluster elects.
     fn call(&self, request: Request) -> Response {
         self.api.call_retrying(&self.signed(request))
     }
@@ -94,11 +94,19 @@ impl Caller {
     /// Creates a session with so many events, each with so many bytes.
     fn fill(&self, id: &str, count: u64, bytes: usize) {
         self.create(id);
-        let events: Vec<Value> = (0..count).map(|seed| loose(&noise(seed, bytes))).collect();
+        let events: Vec<Value> =
+            (0..count).map(|seed| event(&unique("key"), &noise(seed, bytes))).collect();
         for batch in events.chunks(10) {
             self.call(append(id, &json!({"events": batch}))).expect(201);
         }
     }
+}
+
+/// A caller with a token must name its events.
+fn event(key: &str, text: &str) -> Value {
+    let mut event = loose(text);
+    event["idempotency_key"] = key.into();
+    event
 }
 
 fn append(id: &str, body: &Value) -> Request {
@@ -138,8 +146,9 @@ fn drill(servers: Vec<Server>) {
 
     stall(nodes, &heavy, &light);
 
-    let token = loose("token");
-    let batch = json!({"events": vec![&token; 100]});
+    let token = event(NUMBER, "token");
+    let tokens: Vec<Value> = (0..100).map(|n| event(&format!("{NUMBER}-{n}"), "token")).collect();
+    let batch = json!({"events": tokens});
     let appends = |body: &Value| sessions.iter().map(|id| append(id, body)).collect::<Vec<_>>();
     let closing = appends(&token).into_iter().map(|it| it.header("connection", "close")).collect();
     let loads = [
@@ -235,7 +244,7 @@ fn overload(name: &str, load: &Load, nodes: &[Server], light: &Caller) {
 /// Appends and reads for the light caller, which is never refused. Returns how long that took.
 fn serve_light(light: &Caller) -> Duration {
     let start = Instant::now();
-    light.call(append("chat", &loose("still here"))).expect(201);
+    light.call(append("chat", &event(&unique("key"), "still here"))).expect(201);
     light.call(Request::get("/v1/sessions/chat/events?last=20")).expect(200);
     start.elapsed()
 }

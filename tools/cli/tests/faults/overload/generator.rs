@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::event::Timespec;
@@ -14,6 +15,8 @@ use socket2::{Domain, Socket, Type};
 
 use crate::harness::TIMEOUT;
 
+/// A text in requests that is replaced by a new number in each.
+pub(super) const NUMBER: &str = "############";
 /// Requests that are due beyond this number of open ones are not sent.
 const CONNECTIONS_MAX: usize = 1_000;
 const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 1_000_000 };
@@ -52,8 +55,7 @@ struct Client {
 }
 
 struct Exchange {
-    /// The index of the request.
-    request: usize,
+    request: Vec<u8>,
     sent_bytes: usize,
     start: Instant,
     head: Vec<u8>,
@@ -114,7 +116,7 @@ impl Run<'_> {
             return;
         }
         let index = self.idle.pop().unwrap_or_else(|| self.connect());
-        let request = self.begun % self.load.requests.len();
+        let request = numbered(&self.load.requests[self.begun % self.load.requests.len()]);
         let client = self.clients[index].as_mut().expect("an idle connection is open");
         let (start, head) = (Instant::now(), Vec::new());
         client.request =
@@ -149,8 +151,7 @@ impl Run<'_> {
             return;
         };
         let exchange = open.as_mut().expect("it is open");
-        let outcome =
-            exchange.advance(stream, &self.load.requests[exchange.request], &mut self.buffer);
+        let outcome = exchange.advance(stream, &mut self.buffer);
         if outcome.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
             return;
         }
@@ -171,16 +172,21 @@ impl Run<'_> {
     }
 }
 
+fn numbered(template: &[u8]) -> Vec<u8> {
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    let number = format!("{:01$}", COUNT.fetch_add(1, Ordering::Relaxed), NUMBER.len());
+    let mut request = template.to_vec();
+    for start in memchr::memmem::find_iter(template, NUMBER) {
+        request[start..start + NUMBER.len()].copy_from_slice(number.as_bytes());
+    }
+    request
+}
+
 impl Exchange {
     /// Sends the request and reads the response, as far as the socket allows.
-    fn advance(
-        &mut self,
-        mut stream: &TcpStream,
-        request: &[u8],
-        buffer: &mut [u8],
-    ) -> io::Result<()> {
-        while self.sent_bytes < request.len() {
-            self.sent_bytes += stream.write(&request[self.sent_bytes..])?;
+    fn advance(&mut self, mut stream: &TcpStream, buffer: &mut [u8]) -> io::Result<()> {
+        while self.sent_bytes < self.request.len() {
+            self.sent_bytes += stream.write(&self.request[self.sent_bytes..])?;
         }
         while self.missing_bytes != Some(0) {
             let count = stream.read(buffer)?;
