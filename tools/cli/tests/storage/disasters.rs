@@ -90,7 +90,7 @@ fn damage_on_every_node() {
     site.set_archive_reachable(false);
     site.kill(OTHERS[1]);
     let client = site.client();
-    client.go_on();
+    client.say(SHORT, 4);
     client.delete(DOOMED[0]);
     client.redact_leak();
     chats.retain(|id, _| !leaky.contains(id));
@@ -103,7 +103,7 @@ fn damage_on_every_node() {
         flip(&chunk, fs::read(&chunk).unwrap().len() / 2);
     }
 
-    restore(&mut site, "Damage on every node").succeeded();
+    restore(&mut site, "Damage on every node").succeeded_at_last();
     site.client().check_restored(&chats);
     check_protected(&site);
 }

@@ -26,6 +26,13 @@ impl Transcript {
         assert!(self.failed.is_empty(), "{}", self.text);
     }
 
+    /// Checks that runs with `--more` have met damage, and that the last run has made up for it.
+    #[track_caller]
+    pub(super) fn succeeded_at_last(self) {
+        assert!(self.text.contains("has a damaged block"), "{}", self.text);
+        assert!(self.failed.iter().all(|command| command.contains(" --more ")), "{}", self.text);
+    }
+
     /// Checks that only `restore` has failed, and that it has named exactly these sessions.
     #[track_caller]
     pub(super) fn missed(self, sessions: &[&str]) {
