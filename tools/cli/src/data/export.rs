@@ -247,7 +247,10 @@ impl Printer<'_> {
         let last = state.last_seq();
         let id = session.id;
         if let Some(why) = damage {
-            self.lack(session, &why);
+            // The archive may have supplied the rest.
+            if last < session.last_seq() {
+                self.lack(session, &why);
+            }
             if last == Seq(0) {
                 losses.note_known(&format!("session {id} was not exported: {why}"));
                 return Ok(());

@@ -1,5 +1,5 @@
 use model::command::Principal;
-use model::history::{Import, ImportedSession, OptionalFields, is_same_event};
+use model::history::{Import, ImportedSession, OptionalFields};
 use model::ids::SessionId;
 use serde_json::Value;
 
@@ -172,12 +172,12 @@ fn no_damage_to_a_session_costs_another() {
         for damaged in changed.into_iter().chain([truncated, headless]) {
             let (events, error) =
                 taken_from(&[before.as_bytes(), &damaged, after.as_bytes()].concat());
-            // Some changes keep the meaning.
-            let sessions = if error.is_some() { 2 } else { 3 };
-            let wanted = vec![[event(1), event(2)]; sessions].concat();
-            let is_same = |(one, other): (&String, &String)| is_same_event(one, other);
-            let is_wanted = events.len() == wanted.len() && events.iter().zip(&wanted).all(is_same);
-            assert!(is_wanted, "{error:?}: {}", String::from_utf8_lossy(&damaged));
+            // Some changes keep the meaning, such as that of `1.50` to `1.5`.
+            let count = if error.is_some() { 4 } else { 6 };
+            let intact = [event(1), event(2)];
+            let has_others = events.starts_with(&intact) && events.ends_with(&intact);
+            let damaged = String::from_utf8_lossy(&damaged);
+            assert_eq!((events.len(), has_others), (count, true), "{error:?}: {damaged}");
         }
     }
 }
