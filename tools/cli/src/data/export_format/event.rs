@@ -7,10 +7,11 @@ use model::json::{self, Json, JsonBuf};
 use serde::de::{Deserialize, Deserializer, Error};
 
 /// The members of an event in their order; most events lack some.
-const MEMBERS: [&str; 12] = [
+const MEMBERS: [&str; 13] = [
     "seq",
     "type",
     "payload",
+    "encoding",
     "actor",
     "producer_id",
     "producer_seq",

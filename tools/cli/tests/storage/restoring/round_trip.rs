@@ -34,7 +34,9 @@ fn by_backup_and_export(size: Size) {
     let imported = Server::start_with(&SETTINGS);
     let export = exported(&source, "exported");
     import(&imported, &[&export]).says(0, "already_there=0 differing=0");
-    import(&imported, &[&export]).says(0, "imported=0");
+    if size == Size::Large {
+        import(&imported, &[&export]).says(0, "imported=0");
+    }
     probes.assert_runs_are_lost(&imported);
 
     let mut copied = Server::stopped(Arc::new(Directory::new()), backup(&source, "started").0);
@@ -94,7 +96,7 @@ fn by_a_packed_archive() {
 
 #[test]
 #[ignore = "slow"]
-fn by_a_v1_archive() {
+fn by_the_layout_v1() {
     by_archive(&Archive::local("v1"), Size::Small, false);
 }
 

@@ -57,13 +57,15 @@ impl Probe {
         assert!(response.status < 500, "{}: {}", self.name(), response.text());
         let headers = HEADERS.map(|name| response.header(name));
         let text = format!("{} {headers:?} {}", response.status, self.body(&response));
-        // Exports and archives have each event on one line.
-        without_times_after(&text.replace('\n', " "), since)
+        without_later_values(&text, since)
     }
 
     fn body(&self, response: &Response) -> String {
-        let Some(object) = Json::parse(&response.body).ok().filter(|json| json.is_object()) else {
-            return response.body.escape_ascii().to_string();
+        // Exports and archives have each event on one line.
+        let mut body = response.body.clone();
+        memchr::memchr_iter(b'\n', &response.body).for_each(|place| body[place] = b' ');
+        let Some(object) = Json::parse(&body).ok().filter(|json| json.is_object()) else {
+            return body.escape_ascii().to_string();
         };
         self.members(object)
     }
@@ -142,9 +144,21 @@ fn excerpt(text: &str, from: usize) -> &str {
     &text[text.floor_char_boundary(from)..text.floor_char_boundary(from + EXCERPT_BYTES)]
 }
 
-fn without_times_after(text: &str, since: &str) -> String {
+/// Hides the times after `since`, and the random `request_id` of an event with such a time.
+fn without_later_values(text: &str, since: &str) -> String {
     let is_later =
         |part: &str| part.len() == TIME_BYTES && part > since && part.parse::<Micros>().is_ok();
-    let parts = text.split('"').map(|part| if is_later(part) { "later" } else { part });
-    Vec::from_iter(parts).join("\"")
+    let mut parts: Vec<&str> = Vec::new();
+    for part in text.split('"') {
+        if !is_later(part) {
+            parts.push(part);
+            continue;
+        }
+        if let [.., "request_id", _, id, _, "idempotency_key", _, "inserted_at", _] = &mut parts[..]
+        {
+            *id = "random";
+        }
+        parts.push("later");
+    }
+    parts.join("\"")
 }

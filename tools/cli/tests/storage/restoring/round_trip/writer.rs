@@ -337,8 +337,8 @@ impl Writer {
     /// What a request leaves out may stay above the limits.
     fn former_chat(&mut self, id: &Id) {
         self.append(id, "");
-        self.redact(id, 2);
         self.send(&Request::new("PATCH", &id.session("")).json_text(r#"{"metadata":{"a":1}}"#));
+        self.redact(id, 2);
         if id.encoded.ends_with("row") {
             self.fenced_batch(id, "fenced");
             let body = format!(r#"{{"fork":{{"session":{}}}}}"#, id.json);
