@@ -62,7 +62,7 @@ impl ApiServer {
             ("--token-auth-file", &tokens),
             ("--tls-cert-file", certificate),
             ("--tls-private-key-file", key),
-            ("--service-account-key-file", key),
+            ("--service-account-key-file", certificate),
             ("--service-account-signing-key-file", key),
         ];
         let server = start(server.join("kube-apiserver"), flags, &files);
