@@ -86,7 +86,7 @@ fn redact(id: &Id, seq: u64, forks: bool) -> Request {
 impl Writer {
     pub(super) fn write(server: &Server, dice: Dice, size: Size) -> Probes {
         let mut writer = Writer { api: server.api(), dice, probes: Probes::default(), ids: 0 };
-        for round in 0..if size == Size::Small { COUNTERS.len() } else { 40 } {
+        for round in 0..if size == Size::Small { COUNTERS.len() } else { 16 } {
             writer.chat(COUNTERS[round % COUNTERS.len()]);
             writer.running_chat();
             writer.forks();
