@@ -120,7 +120,8 @@ impl Operator {
     /// The operator's command.
     pub(super) async fn open(&self, gateway: &Gateway) -> Result<Value, Refusal> {
         let is_closed = self.is_cluster_closed(gateway.stopper().status());
-        if is_closed {
+        // A node that has run 0.7.0 counts as open, although the cluster may lack the order.
+        if self.opening.begins_closed {
             say(gateway, OperatorCommand::Open, None).await?;
             self.opening.publish(None);
         }

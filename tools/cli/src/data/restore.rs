@@ -31,7 +31,7 @@ use crate::data::archive::{ArchiveFlags, require_archive};
 use crate::data::export_format::GivenArchive;
 use crate::data::import::{Marks, Target};
 use crate::data::repeat;
-use crate::operate::ops::{LocalServer, Wait};
+use crate::operate::ops::{ACCOUNT_JOURNAL, LocalServer, Wait};
 use account::Account;
 use erasures::{Erasure, Erasures};
 use journal::Journal;
@@ -121,7 +121,7 @@ impl Restore {
         }
 
         let mut journal = Journal::open(target, cluster, "erasures")?;
-        let account = Account::new(Journal::open(target, cluster, "account")?);
+        let account = Account::new(Journal::open(target, cluster, ACCOUNT_JOURNAL)?);
         let has_source = !sources.is_empty() || (settings.is_some() && !self.more);
         if !has_source && found.is_empty() && journal.is_empty() && account.is_empty() {
             return Err(Failure::configuration(

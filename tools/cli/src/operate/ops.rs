@@ -18,7 +18,9 @@ use model::error::Fatal;
 use crate::base::failure::Failure;
 use crate::base::{duration, output};
 use crate::settings;
-pub(crate) use console::{Console, ConsoleError, Imported, Wait, items, note_wait};
+pub(crate) use console::{
+    ACCOUNT_JOURNAL, Console, ConsoleError, Imported, Wait, items, journal_name, note_wait,
+};
 #[cfg(test)]
 pub(crate) use elixir::inspect;
 #[cfg(test)]
@@ -239,7 +241,16 @@ impl Ops {
             Action::Groups { action: Some(GroupsAction::Double { from, milliseconds }) } => {
                 double_groups(&console, from, milliseconds)?
             }
-            Action::Open => format!("opened={}", console.open()?),
+            Action::Open => {
+                let is_opened = console.open()?;
+                if console.has_unfinished_restore()? {
+                    output::note(
+                        "a restore is unfinished, so clients can read deleted and redacted text; \
+                         run `starcite restore`",
+                    );
+                }
+                format!("opened={is_opened}")
+            }
             Action::Archive { action: ArchiveAction::AcceptLoss } => {
                 format!("loss_accepted={}", console.overrule("accept-loss")?)
             }

@@ -35,7 +35,7 @@ use crate::base::progress::Progress;
 use crate::base::text::escaped;
 use crate::data::export_format::GivenArchive;
 use crate::data::import::{CutRuns, Marks, Sender, Sent, Target};
-use crate::operate::ops::LocalServer;
+use crate::operate::ops::{Console, LocalServer};
 pub(crate) use reader::Listed;
 
 /// Threads that attach, each with one batch in flight.
@@ -145,7 +145,14 @@ impl Restore {
             return Err(failure.clone());
         }
         if self.all {
-            target.open_gate()?;
+            if target.ask(Console::has_unfinished_restore)? {
+                output::note(
+                    "`starcite restore` is unfinished and has yet to apply its erasures, so a new \
+                     cluster stays closed; run `starcite restore`",
+                );
+            } else {
+                target.open_gate()?;
+            }
         }
         listed.complete()?;
         let damaged = restoring.damaged.load(Ordering::Relaxed) + listed.damaged.len() as u64;

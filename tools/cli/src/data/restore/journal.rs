@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::base::failure::Failure;
 use crate::data::import::Target;
+use crate::operate::ops::journal_name;
 
 /// Bytes of the entries in one request, unless a single entry is longer.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -25,10 +26,9 @@ pub(super) struct Journal<'a, T> {
 }
 
 impl<'a, T: Serialize + DeserializeOwned> Journal<'a, T> {
-    /// Reads a journal. Its name has the cluster's id, because an archive keeps one session for an
-    /// id, and may still have the journal of a former cluster.
+    /// Reads a journal.
     pub(super) fn open(target: &'a Target, cluster: u64, kind: &str) -> Result<Self, Failure> {
-        let name = format!("{cluster:016x}-{kind}");
+        let name = journal_name(cluster, kind);
         let (entries, known) = Default::default();
         let mut journal = Journal { target, name, entries, known, cursor: 0 };
         journal.read()?;

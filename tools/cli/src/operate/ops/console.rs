@@ -34,6 +34,8 @@ const RESPONSE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 const STARTS: Duration = Duration::from_secs(30);
 /// The pause between two polls.
 const POLL: Duration = Duration::from_millis(200);
+/// The journal that a restore keeps from its first run to the end of its last.
+pub(crate) const ACCOUNT_JOURNAL: &str = "account";
 
 /// What became of a part of an imported session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -205,6 +207,15 @@ impl Console {
             // A release without the route is never closed.
             Err(ConsoleError::Refused { code, .. }) if code == Code::NotFound.name() => Ok(false),
             response => Ok(response?["opened"] == true),
+        }
+    }
+
+    /// Whether `starcite restore` has imported sessions, and has yet to apply its erasures.
+    pub(crate) fn has_unfinished_restore(&self) -> Result<bool> {
+        let name = journal_name(self.cluster_id().map_err(ConsoleError::Failed)?, ACCOUNT_JOURNAL);
+        match patiently(|| self.journal(&name, 0)) {
+            Err(ConsoleError::Refused { code, .. }) if code == Code::NotFound.name() => Ok(false),
+            batches => Ok(!batches?.is_empty()),
         }
     }
 
@@ -397,6 +408,12 @@ impl Console {
             )))
         })
     }
+}
+
+/// The name has the cluster's id, because an archive keeps one session for an id, and may still
+/// have the journal of a former cluster.
+pub(crate) fn journal_name(cluster: u64, kind: &str) -> String {
+    format!("{cluster:016x}-{kind}")
 }
 
 /// Retries a request while the server may be starting.

@@ -8,7 +8,7 @@ use serde_json::json;
 use services::{MemoryStore, Rules};
 
 use super::attaching::await_ownership;
-use super::{Archive, append_many, create, exported, import, seen};
+use super::{Archive, Ended, append_many, create, exported, import, seen};
 use crate::harness::archive::prolong_next_claim;
 use crate::harness::cluster::Cluster;
 use crate::harness::http::Request;
@@ -121,6 +121,19 @@ fn check_restore(archive: &Archive) {
 
 #[test]
 #[ignore = "slow"]
+fn an_archives_restore_opens_no_cluster_that_has_erasures_to_apply() {
+    let archive = Archive::local("v1");
+    let old = lost(&archive);
+    let new = archive.start(&[]);
+    Ended::of(new.command().args(["restore", "--more"]).arg(old.data())).says(0, "not finished");
+
+    archive.restore(&new, &[]).says(0, "stays closed; run `starcite restore`");
+    assert_closed(&new, UNRESTORED);
+    Ended::of(new.command().args(["ops", "open"])).says(0, "a restore is unfinished");
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_unreachable_archive_keeps_a_node_closed_until_it_proves_empty_or_is_dropped() {
     let archive = Archive::local("packed");
     make_unreachable(&archive);
@@ -175,10 +188,10 @@ fn a_client_and_an_import_wait_for_the_first_look_at_an_empty_archive() {
     let store = MemoryStore::start(Rules::PLAIN);
     store.hold_all();
 
+    let began = Instant::now();
     let server = Archive::bucket(&store, "packed").start(&[]);
     thread::scope(|scope| {
         let client = scope.spawn(|| {
-            let began = Instant::now();
             let create = Request::post("/v1/sessions").json(&json!({}));
             let response = server.api().try_call(&create).unwrap();
             assert!(response.status == 201 || began.elapsed() >= HOLD, "{response:?}");
