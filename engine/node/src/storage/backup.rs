@@ -104,12 +104,16 @@ fn copy_files(from: &Path, to: &Path, manifest: &Manifest) -> Result<Checked, Co
             match done.map(|was_overtaken| (copy.shard(shard).check(), was_overtaken)) {
                 // A listing can miss a file that is renamed meanwhile, so damage must show twice.
                 Ok((Ok(checked), was_overtaken))
-                    if checked.damage.is_empty()
-                        || (!was_overtaken && 1 < tries)
-                        || tries == TRIES =>
+                    if checked.damage.is_empty() || (!was_overtaken && 1 < tries) =>
                 {
                     all.add(checked);
                     break;
+                }
+                // The server may have freed those blocks, which is no damage of its files.
+                Ok((Ok(_), _)) if tries == TRIES => {
+                    let source = source.path().display();
+                    let text = format!("{source} changes too fast for a copy; stop the server");
+                    return Err(OpenError::new(Fatal::Failed, text).into());
                 }
                 Ok((Err(error), false)) if tries == TRIES && error.fatal == Fatal::Corruption => {
                     all.damage.insert(error.text);

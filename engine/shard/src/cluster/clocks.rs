@@ -93,23 +93,22 @@ pub(crate) struct ClockCheck {
     pub(crate) error_seconds: Option<i64>,
     /// This clock's offset when a majority last agreed with it. It holds until the clock is set.
     confirmed_offset: Option<i64>,
-    /// The other clock that is furthest ahead.
-    latest: Option<ClockSample>,
+    /// That of the other clock that is furthest ahead.
+    latest_offset: Option<i64>,
 }
 
 impl ClockCheck {
-    /// The time of a clock that is far ahead of this one, if either of the two may be right.
+    /// Whether another clock is far ahead of this one, and either of the two may be right.
     #[inline]
-    pub(crate) fn later_time(&self, now: Now) -> Option<Micros> {
-        let later = self.latest.filter(|it| it.offset() > offset(now).saturating_add(ERROR_MAX))?;
-        let is_confirmed =
-            |confirmed: i64| confirmed.abs_diff(offset(now)) <= ERROR_MAX.unsigned_abs();
-        (!self.confirmed_offset.is_some_and(is_confirmed)).then(|| later.time_at(now.monotonic))
+    pub(crate) fn may_be_slow(&self, now: Now) -> bool {
+        let is_ahead = |latest: i64| latest > offset(now).saturating_add(ERROR_MAX);
+        let is_same = |confirmed: i64| confirmed.abs_diff(offset(now)) <= ERROR_MAX.unsigned_abs();
+        self.latest_offset.is_some_and(is_ahead) && !self.confirmed_offset.is_some_and(is_same)
     }
 
     pub(crate) fn observe(&mut self, samples: &[ClockSample], data_nodes: usize, now: Now) {
         let fresh = || samples.iter().copied().filter(|it| it.is_fresh(now.monotonic));
-        self.latest = fresh().max_by_key(|it| it.offset());
+        self.latest_offset = fresh().map(ClockSample::offset).max();
         if 2 * (1 + fresh().filter(|it| !it.differs_from(now)).count()) > data_nodes {
             self.confirmed_offset = Some(offset(now));
         }

@@ -263,7 +263,17 @@ fn check_recovery_with_large_records(layout: &str) {
     // Its few events never leave the disk.
     let mut fillers = Chats::create(&api);
     disk.fill(0);
-    while holds_within(Duration::from_secs(3), || fillers.append(&api, 0)) {}
+    let reserve = server.data().join("shard-0000/reserve.tmp");
+    // Each flush frees a part of the reserve that it had.
+    while holds_within(Duration::from_secs(2), || fillers.append(&api, 0)) {
+        while fillers.append(&api, 0) {}
+        until("the events are flushed", || {
+            let is_chunk = |name: String| name.starts_with("chunk-") && name.ends_with(".tmp");
+            let mut files = fs::read_dir(reserve.parent().unwrap()).unwrap();
+            fs::metadata(&reserve).unwrap().len() < 16 * MIB
+                && !files.any(|file| is_chunk(file.unwrap().file_name().into_string().unwrap()))
+        });
+    }
 
     server.kill();
     let archive = Directory::new();

@@ -14,6 +14,9 @@ const SPACE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the node counts as above its bound after an order to evict.
 const ORDER_TTL: Duration = Duration::from_secs(60);
 
+/// A disk is nearly full if its free space is less than what so many small evictions may write.
+const NEARLY_FULL_EVICTIONS: u64 = 4;
+
 /// A batch in flight for which the disk had no room.
 #[derive(Debug)]
 struct RefusedBatch {
@@ -68,6 +71,11 @@ impl Space {
     /// The same without snapshots. While only one of those lacks room, other groups still grow.
     pub(crate) fn no_space_to_write(&self) -> bool {
         self.reserve.is_short() || self.is_disk_full()
+    }
+
+    /// Whether the disk is full, or has little more room than the reserve.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.no_space() || !self.has_free(NEARLY_FULL_EVICTIONS * self.reserve.room_to_rewrite())
     }
 
     /// Whether the last attempt to write the log, a segment or a checkpoint found no room.

@@ -75,6 +75,12 @@ impl Shard {
             // The request waits for the next leader, or for samples that end the doubt.
             return self.turn.replies.push((ticket, Reply::NotLeader { leader: None }));
         }
+        // A time from a slow clock would end the session early, once the others outvote that clock.
+        if self.may_clock_be_slow(now) && self.starts_ttl(&command) {
+            let cause = "the session has a TTL, and too few nodes run to tell whose clock is wrong";
+            let refusal = Refusal::because(Code::EventStoreBackpressure, cause);
+            return self.turn.replies.push((ticket, refusal.into()));
+        }
         if command.makes_session() {
             command = match self.prepare_import(slot, command, now) {
                 Ok(command) => command,
@@ -99,9 +105,7 @@ impl Shard {
         {
             delete.life = self.machine.sessions.get(slot).life;
         }
-        // A time from a slow clock would end the session early, once the others outvote that clock.
-        let later = self.later_time(now).filter(|_| self.starts_ttl(&command));
-        let at = self.time_of_change(&command, Now { wall: later.unwrap_or(now.wall), ..now });
+        let at = self.time_of_change(&command, now);
         let at = if command.makes_session() { self.birth(slot, &command, at) } else { at };
         command.set_at(at.0);
         let encoder = &mut self.proposals.encoder;
@@ -146,14 +150,17 @@ impl Shard {
 
     /// Whether a session's TTL may count from the time of a command.
     fn starts_ttl(&self, command: &Command) -> bool {
-        let set = match command {
-            Command::CreateSession(create) => create.fields.expiry,
-            _ => command.patch().and_then(|patch| patch.expiry).flatten(),
-        };
         let sessions = &self.machine.sessions;
-        let slot = sessions.find(command.session().as_str());
-        matches!(set, Some(Expiry::After(_)))
-            || slot.is_some_and(|slot| sessions.get(slot).ttl_seconds().is_some())
+        let session = sessions.find(command.session().as_str()).map(|slot| sessions.get(slot));
+        let session = session.filter(|session| !session.has_ended());
+        let is_ttl = |expiry| matches!(expiry, Some(Expiry::After(_)));
+        match command {
+            Command::CreateSession(create) => session.is_none() && is_ttl(create.fields.expiry),
+            Command::Append(_) | Command::AppendBatch(_) | Command::AppendWith(_) => {
+                session.is_some_and(|session| session.ttl_seconds().is_some())
+            }
+            _ => command.patch().is_some_and(|patch| is_ttl(patch.expiry.flatten())),
+        }
     }
 
     /// The time of a command. The archive orders the states of a session by `updated_at`, unless

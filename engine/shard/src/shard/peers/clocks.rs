@@ -2,7 +2,7 @@
 //! [wrong clock](crate::cluster::clocks) dates no command, and gives up its leaderships.
 
 use model::cluster::NameTag;
-use model::ids::{Micros, Now, ShardId};
+use model::ids::{Now, ShardId};
 
 use crate::cluster::clocks::{ClockRange, ClockSample};
 use crate::cluster::peer::PeerMessage;
@@ -31,10 +31,9 @@ impl Shard {
         self.health.clock.range.contains(now)
     }
 
-    /// See [`ClockCheck::later_time`](crate::cluster::clocks::ClockCheck::later_time).
     #[inline]
-    pub(crate) fn later_time(&self, now: Now) -> Option<Micros> {
-        self.health.clock.later_time(now)
+    pub(crate) fn may_clock_be_slow(&self, now: Now) -> bool {
+        self.health.clock.may_be_slow(now)
     }
 
     /// Called before each round of pulses.

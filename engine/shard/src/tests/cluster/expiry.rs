@@ -54,7 +54,16 @@ fn one_wrong_clock_beside_a_node_that_is_down_ends_no_chat() {
         net.set_clocks(&[wrong], error);
         assert!(net.gauges(wrong).groups_led > 0, "of two clocks neither counts as wrong");
 
-        chats.extend(net.create_chats("meanwhile"));
+        let mut refused = 0;
+        for name in (0..16).map(|number| format!("meanwhile-{number}")) {
+            if is_refused(&net.call(&create(&name)), Code::EventStoreBackpressure) {
+                refused += 1;
+            } else {
+                net.append(&name, "kept");
+                chats.push(name);
+            }
+        }
+        assert_eq!(refused > 0, error < 0, "only a clock that may be slow starts no TTL");
         assert_eq!(net.count_shown(&chats), chats.len(), "{error}");
         for name in &chats {
             assert!(is_refused(&net.call(&create(name)), Code::SessionExists), "{name}, {error}");
@@ -65,19 +74,6 @@ fn one_wrong_clock_beside_a_node_that_is_down_ends_no_chat() {
         net.set_clocks(&[wrong], 0);
         assert_eq!(net.count_shown(&chats), chats.len(), "{error}");
     }
-}
-
-#[test]
-fn a_clock_that_most_have_confirmed_ignores_a_fast_one() {
-    let (mut net, [down, right, wrong], _) = balanced();
-    net.kill(down);
-    net.set_clocks(&[wrong], 2 * HOUR);
-    let replies = (0..32).map(|number| net.ask(right, create(&format!("chat-{number}"))));
-    let rows = replies.filter_map(|reply| match reply {
-        Some(Reply::Session(row)) => Some(row.created_at),
-        _ => None,
-    });
-    assert_eq!(rows.max(), Some(net.now.wall));
 }
 
 #[test]

@@ -112,12 +112,10 @@ impl World {
         self.shard.step(Input::FreeSpace(free), self.now);
     }
 
-    /// Orders an eviction, as a full node does each second.
+    /// Orders an eviction, as a node does each second while it is full or above its bound.
     fn order_eviction(&mut self) {
-        if self.shard.no_space() {
-            let order = EvictionOrder { archive: ARCHIVE, bytes: SEGMENT_BYTES, has_tails: true };
-            self.shard.step(Input::Evict(order), self.now);
-        }
+        let order = EvictionOrder { archive: ARCHIVE, bytes: SEGMENT_BYTES, has_tails: true };
+        self.shard.step(Input::Evict(order), self.now);
     }
 
     fn check_recovery(&mut self, layout: Layout) {

@@ -22,7 +22,7 @@ pub(super) struct Share {
     pub(super) bytes: u64,
     /// The bytes that could leave, by the idle class of their sessions.
     pub(super) leaving: BTreeMap<u32, u64>,
-    /// What an eviction in place would free. It is counted only on a full disk.
+    /// What an eviction in place would free. It is counted only on a nearly full disk.
     pub(super) hole_bytes: u64,
     /// What new copies of its sessions' records would take.
     pub(super) record_bytes: u64,

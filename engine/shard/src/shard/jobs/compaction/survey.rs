@@ -80,11 +80,12 @@ impl Shares {
     fn choose(&self, parts: &Parts, wanted: u64) -> Choice {
         let shares = || self.by_chunk.iter().map(|(chunk, it)| (*chunk, &it.share));
         let space = &parts.files.space;
-        let in_place = space.no_space().then(|| choose_in_place(shares(), wanted));
+        let in_place = space.is_nearly_full().then(|| choose_in_place(shares(), wanted));
         if let Some(choice) = in_place.filter(|choice| !choice.chunks.is_empty()) {
             return choice;
         }
-        let shares = || shares().filter(|(_, share)| !(space.no_space() && share.costs_room()));
+        let shares =
+            || shares().filter(|(_, share)| !(space.is_nearly_full() && share.costs_room()));
         let (step, free) = (space.reserve().room_to_rewrite(), space.free_bytes().unwrap_or(0));
         // Twice that room still leaves enough for a small flush.
         let rooms = [step, 2 * step].into_iter().filter(|_| space.no_space());
@@ -230,7 +231,7 @@ impl Survey {
         let is_own = is_reserved(machine.sessions.id(slot).as_str());
         let (mut is_counted, has_damaged_fork) = (is_own, machine.lacks_forks(slot));
         let mut record_bytes = machine.rewrite_bytes(slot);
-        let has_holes = parts.files.space.no_space()
+        let has_holes = parts.files.space.is_nearly_full()
             && !has_damaged_fork
             && evictable.gains_by_holes(machine, slot);
         for (place, extent) in session.extents.iter().enumerate() {

@@ -47,7 +47,13 @@ impl World {
         let error = if self.turns.permille(500) { error } else { -error };
         self.nodes[wrong].clock.jump(error);
         self.run_until(self.now() + EXCHANGE);
-        chats.extend(self.create_timed_chats(patient, "meanwhile")?);
+        // A leader whose clock may be slow refuses these.
+        for chat in names("meanwhile") {
+            let commands = [create_timed(&chat), append_text(&chat, "timed")];
+            if commands.iter().all(|command| self.is_carried_out(command)) {
+                chats.push(chat);
+            }
+        }
         self.check_shown(patient, &chats)?;
 
         self.start(down);
