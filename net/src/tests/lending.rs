@@ -101,16 +101,20 @@ fn a_request_follows_short_and_long_events() {
     let server = start();
     let mut reader = follow(&server, "1.1");
     reader.send(READ);
-    for (seq, bytes) in (1..).zip([1, 5_000, 2, 100_000, 3]) {
+    for (seq, bytes) in (1..).zip([1, 5_000, 2, 60_000, 3]) {
         let payload = format!(r#"{{"x":"{}"}}"#, "x".repeat(bytes));
         let event = format!(r#"{{"type":"t","payload":{payload}}}"#);
         assert_eq!(server.ask("POST", "/v1/sessions/s/append", &event).status, 201);
         let part = format!("data: {payload}\nid: {seq}\n\n");
         reader.until(&format!("\r\n{:X}\r\n{part}", part.len()));
     }
+    // A large event takes several chunks.
+    let event = format!(r#"{{"type":"t","payload":{{"x":"{}"}}}}"#, "x".repeat(100_000));
+    assert_eq!(server.ask("POST", "/v1/sessions/s/append", &event).status, 201);
+    reader.until("x\"}\nid: 6\n\n");
     assert_eq!(server.ask("POST", "/v1/sessions/s/close", "").status, 200);
     reader.until("\r\n0\r\n\r\n");
-    assert_eq!(reader.response().unwrap().json()["last_seq"], 5);
+    assert_eq!(reader.response().unwrap().json()["last_seq"], 6);
 }
 
 #[test]
