@@ -35,7 +35,10 @@ impl Net {
     }
 
     fn count_shown(&mut self, chats: &[String]) -> usize {
-        let has_event = |name: &&String| matches!(self.call(&Query::Session(id(name))), Reply::Session(row) if row.last_seq.0 == 1);
+        let has_event = |name: &&String| {
+            let reply = self.call(&Query::Session(id(name)));
+            matches!(reply, Reply::Session(row) if row.last_seq.0 == 1)
+        };
         chats.iter().filter(has_event).count()
     }
 
