@@ -4,7 +4,7 @@ pub mod conditional;
 mod held;
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::LazyLock;
@@ -65,6 +65,11 @@ pub trait StreamedBody {
     fn is_done(&self) -> bool {
         false
     }
+
+    /// Whether the response must break instead of ending, since its client would take it for whole.
+    fn is_cut(&self) -> bool {
+        false
+    }
 }
 
 impl std::fmt::Debug for dyn StreamedBody {
@@ -111,13 +116,13 @@ impl From<Bytes> for Body {
 
 impl hyper::body::Body for Body {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = io::Error;
 
     #[inline]
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let part = match &mut *self {
             Body::Piece(piece) => Poll::Ready(piece.take()),
             Body::Whole { pieces, bytes } => {
@@ -126,7 +131,12 @@ impl hyper::body::Body for Body {
                 Poll::Ready(piece)
             }
             Body::Held(body) => Poll::Ready(body.take_piece()),
-            Body::Streamed(body) => body.poll_next(cx).map(|part| part.map(Bytes::from)),
+            Body::Streamed(body) => match body.poll_next(cx) {
+                Poll::Ready(None) if body.is_cut() => {
+                    return Poll::Ready(Some(Err(io::ErrorKind::OutOfMemory.into())));
+                }
+                part => part.map(|part| part.map(Bytes::from)),
+            },
         };
         part.map(|part| part.map(|part| Ok(Frame::data(part))))
     }

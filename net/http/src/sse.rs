@@ -116,6 +116,10 @@ impl<S: StreamedBody> StreamedBody for TailBody<S> {
         }
         Poll::Ready(part)
     }
+
+    fn is_cut(&self) -> bool {
+        self.events.is_cut()
+    }
 }
 
 impl<S> TailBody<S> {

@@ -25,8 +25,8 @@ pub async fn find(reader: &Reader<'_>, created_at: Option<Micros>) -> Result<Lif
     }
 }
 
-/// The exact `created_at` that a client means. A time without microseconds names the life that began
-/// in its millisecond. A time that names no life stays as it is.
+/// The exact `created_at` that a client means. A time without microseconds names the life that
+/// began in its millisecond. A time that names no life stays as it is.
 ///
 /// # Errors
 /// `InvalidParameter` if two lives began in that millisecond, or the shard's refusal.

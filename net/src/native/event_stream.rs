@@ -181,6 +181,11 @@ impl StreamedBody for EventStream {
         }
         Poll::Ready(Some(out))
     }
+
+    /// The readers of AI kits do not resume. The stream has not ended if a part got no memory.
+    fn is_cut(&self) -> bool {
+        self.shows_payloads && matches!(self.ended, None | Some(TailClosed::TooSlow))
+    }
 }
 
 impl Drop for EventStream {

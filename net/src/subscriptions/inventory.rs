@@ -39,7 +39,7 @@ fn summary(shared: &Shared, record: &Record) -> Value {
         (None, Delivery::Pull(_)) => "pull-wake",
     };
     let stop_reason = match record.denial(shared) {
-        _ if !shared.gate.allows_subscription_of(creator) => Some("forbidden"),
+        _ if !shared.gate.allows_subscription_of(creator) => Some("not_a_service"),
         Some(Denial::Revoked) => Some("revoked"),
         Some(Denial::Suspended) => Some("suspended"),
         None => None,

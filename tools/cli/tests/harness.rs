@@ -15,7 +15,6 @@ pub(crate) mod issuer;
 pub(crate) mod load;
 pub(crate) mod on_three_nodes;
 pub(crate) mod operator;
-pub(crate) mod packaged;
 pub(crate) mod pages;
 pub(crate) mod phoenix;
 pub(crate) mod random;

@@ -299,6 +299,11 @@ impl Outgoing<'_> {
                 match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
                     None => self.is_complete = true,
                     Some(Ok(next)) => self.piece = next.into_data().unwrap_or_default(),
+                    Some(Err(_)) => {
+                        // The next send fails, which ends the stream's task.
+                        self.stream.send_reset(Reason::CANCEL);
+                        self.is_complete = true;
+                    }
                 }
             }
             let room = FRAME_BYTES - self.frame.len();

@@ -83,6 +83,10 @@ impl StreamedBody for HyperBody {
     fn is_done(&self) -> bool {
         self.0.events.borrow().as_ref().is_none_or(|events| events.body.is_done())
     }
+
+    fn is_cut(&self) -> bool {
+        self.0.events.borrow().as_ref().is_some_and(|events| events.body.is_cut())
+    }
 }
 
 impl Drop for HyperBody {

@@ -44,8 +44,8 @@ fn texts_are_none() {
 
 #[test]
 fn texts_have_as_many_tokens_as_tiktoken_gives_them() {
-    let words = " the| The| a| I| don| iPhone| HTTP| qzxv|abc|ABC|12345|'s|'t|'LL|é|\u{301}|漢字";
-    let between = " |  |\n|\r\n|\t|\u{a0}|\u{2028}|,|.|/|\0|<|😀";
+    let words = " the| The| a| I| don| iPhone| HTTP| qzxv|abc|ABC|12345|'s|'t|'LL|\u{e9}|\u{301}";
+    let between = " |  |\n|\r\n|\t|\u{a0}|\u{2028}|,|.|/|\0|<|\u{1f600}|\u{6f22}";
     let parts: Vec<_> = words.split('|').chain(between.split('|')).collect();
     let mut dice = Dice::unsalted(1);
     for (vocabulary, encoder) in [

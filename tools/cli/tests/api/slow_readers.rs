@@ -210,6 +210,13 @@ fn a_full_budget_refuses_the_large_reads_of_every_api_and_nothing_else() {
         // Tails end before the event, in the way that makes their clients resume.
         assert!(!has_event(succeeds(events(&format!("{session}/tail?cursor=0")))));
         assert!(!has_event(api.get("/v1/stream/s?offset=-1&live=sse")));
+        // The end of a stream of payloads would say that it is whole.
+        let live = api.session("live");
+        let target = format!("/v1/sessions/{live}/tail?cursor=0&view=payload");
+        let mut payloads = Reader::open(&server, &events(&target));
+        api.append(&live, &loose(&text)).expect(201);
+        payloads.stream.read_to_end(&mut payloads.received).unwrap();
+        assert!(!payloads.received.ends_with(b"\r\n0\r\n\r\n"), "the response has ended cleanly");
         assert_eq!(api.tail(&id, "cursor=0").closed(), (1013, "tail_too_slow".to_owned()));
         let mut socket = Phoenix::connect(server.address());
         assert_eq!(socket.join("1", &format!("tail:{id}"), &json!({}))["status"], "ok");

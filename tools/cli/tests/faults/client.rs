@@ -1,5 +1,7 @@
 //! A client that knows whether a request was sent, and has a timeout.
 
+pub(crate) mod balancer;
+
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};

@@ -13,7 +13,7 @@ use histories::time::Time;
 use serde_json::Value;
 use tungstenite::{Error, HandshakeError, Message, WebSocket};
 
-use crate::balancer::balancer;
+use crate::client::balancer::balancer;
 use crate::client::{CallResult, Client};
 use crate::fleet::client_address;
 use crate::ground::{rest, size};

@@ -3,15 +3,13 @@
 //! faults.
 //!
 //! In reading order: `ground` has the requirements on the machine; `switch` and `throttle` simulate
-//! faults; `fleet` puts the cluster of `harness` behind the switch; `client` and `balancer` connect
-//! to it; `record`, `load` and `chats` are the clients; `judge` and `figures` evaluate the records;
+//! faults; `fleet` puts the cluster of `harness` behind the switch; `client` connects to it;
+//! `record`, `load` and `chats` are the clients; `judge` and `figures` evaluate the records;
 //! `stage` combines all of them; `formats` checks the formats of a node's files. The other
 //! modules are tests.
 //!
 //! The drills are small by default. `cargo xtask drill` runs larger ones.
 
-#[cfg(test)]
-mod balancer;
 #[cfg(test)]
 mod chats;
 #[cfg(test)]

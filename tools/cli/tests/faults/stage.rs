@@ -10,7 +10,7 @@ use histories::history::Stored;
 use histories::time::Time;
 use histories::verdict::Findings;
 
-use crate::balancer::Balancer;
+use crate::client::balancer::Balancer;
 use crate::figures::{Phase, print_phases, print_recoveries};
 use crate::fleet::Fleet;
 use crate::ground::alone;

@@ -1,6 +1,7 @@
 //! The real server as a child process: started on a new directory and port, killed, restarted, and
 //! ended with its handle.
 
+pub(crate) mod packaged;
 mod slots;
 
 use std::fs::{self, File};

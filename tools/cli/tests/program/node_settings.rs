@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 use crate::harness::confined::BINARY;
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
-use crate::harness::packaged;
-use crate::harness::server::{Server, starcite};
+use crate::harness::server::{Server, packaged, starcite};
 use crate::harness::wait::until;
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";

@@ -72,7 +72,7 @@ const ORDERS: &[(&str, Layers)] = &[
     (
         "archive/src/",
         &[
-            &["error"],
+            &["blocking", "error"],
             &["calls", "retry", "tls"],
             &["clock", "directory", "postgres", "s3"],
             &["any_store"],

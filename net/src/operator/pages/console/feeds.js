@@ -11,7 +11,7 @@ const LAGGING_SECONDS = 300
 const REMEDIES = {
   revoked: "Send its `PUT` request again with a valid token, or delete it.",
   suspended: "Resume its creator or its tenant on the page Callers.",
-  forbidden: "Only services may have subscriptions. Delete it with a service's token.",
+  not_a_service: "Only services may have subscriptions. Delete it with a service's token.",
   stuck: "Look for the error in its worker's log.",
   failing: "Repair its webhook, or delete it.",
   behind: "Start its worker, make the worker faster, or delete the feed if it is unused.",

@@ -100,7 +100,7 @@ interface Feed {
   type: string
   pattern: string | null
   webhook_origin: string | null
-  stop_reason: "revoked" | "suspended" | "forbidden" | null
+  stop_reason: "revoked" | "suspended" | "not_a_service" | null
   failure: string | null
   lag_seconds: number | null
   has_pending: boolean | null

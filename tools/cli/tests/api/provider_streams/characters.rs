@@ -61,7 +61,9 @@ impl Reader {
         let mut connection = Connection::open(server.address()).unwrap();
         connection.set_timeout(TIMEOUT);
         let request = Request::get(&format!("{stream}?live=sse&offset={offset}"));
-        connection.send(&request.bytes()).unwrap();
+        // Without chunks, whose headers would interrupt a long line.
+        let request = String::from_utf8(request.bytes()).unwrap().replace("HTTP/1.1", "HTTP/1.0");
+        connection.send(request.as_bytes()).unwrap();
         Reader(BufReader::new(connection.into_stream()))
     }
 

@@ -7,7 +7,7 @@ use std::fs;
 use std::process::Command;
 
 use super::site::{AFFECTED, NODES, Site};
-use crate::harness::packaged;
+use crate::harness::server::packaged;
 
 const PAGE: &str = include_str!("../../../../../docs/operating/disasters.md");
 const EDIT: &str = "editor /etc/starcite/starcite.env";
