@@ -17,7 +17,7 @@ const NEEDS_RELEASE: &str = "needs the last release";
 /// The tests that `--short` leaves out, as filters of nextest. Those of the product are slow
 /// variants of other tests, or count the messages that a request costs.
 const LONG_TESTS: [&str; 22] = [
-    "test(/^storage::space::a_packed_archive_frees_/)",
+    "test(/^storage::space::.*_records_exceed_the_reserve$/)",
     "(package(starcite-bench) - test(/_the_checks_of_the_client$/))",
     "test(/^storage::io_paths::black_box_tests_/)",
     "test(/_cancellation_on_the_newest_python$/)",
