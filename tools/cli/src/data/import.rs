@@ -4,6 +4,7 @@
 
 mod chats;
 mod cut_runs;
+mod lineage;
 mod marks;
 mod other_forms;
 mod parts;
@@ -36,6 +37,7 @@ use crate::data::export_format::{GivenArchive, configured_archive};
 use crate::operate::ops::LocalServer;
 use chats::Form;
 pub(crate) use cut_runs::CutRuns;
+pub(crate) use lineage::{Descendant, Expired, Fork, ForkTree, Lineage, Named};
 pub(crate) use marks::{Admission, Marks};
 pub(crate) use parts::{Damaged, Parts};
 use queue::{Batches, Queue};

@@ -21,6 +21,7 @@ use std::path::PathBuf;
 use archive::Browser;
 use clap::Args;
 use model::config::{Adapter, ArchiveSettings};
+use model::ids::Seq;
 use model::life::Life;
 
 use crate::base::failure::Failure;
@@ -29,8 +30,9 @@ use crate::data::archive::restore::Restoring;
 use crate::data::archive::restore::ownership::Claimant;
 use crate::data::archive::{ArchiveFlags, require_archive};
 use crate::data::export_format::GivenArchive;
-use crate::data::import::{Marks, Target};
+use crate::data::import::{Lineage, Marks, Target};
 use crate::data::repeat;
+use crate::data::shortfall::Shortfall;
 use crate::operate::ops::{ACCOUNT_JOURNAL, LocalServer, Wait};
 use account::Account;
 use erasures::{Erasure, Erasures};
@@ -120,7 +122,7 @@ impl Restore {
             (None, _) => {}
         }
 
-        let mut journal = Journal::open(target, cluster, "erasures")?;
+        let journal = Journal::open(target, cluster, "erasures")?;
         let account = Account::new(Journal::open(target, cluster, ACCOUNT_JOURNAL)?);
         let has_source = !sources.is_empty() || (settings.is_some() && !self.more);
         if !has_source && found.is_empty() && journal.is_empty() && account.is_empty() {
@@ -128,8 +130,7 @@ impl Restore {
                 "there is nothing to restore from; name a backup or an old data directory",
             ));
         }
-        journal.add(found).map_err(unfinished)?;
-        let erasures = Erasures::new(target, journal);
+        let erasures = Erasures::begin(target, journal, found).map_err(unfinished)?;
         let mut run = Run { target, settings: settings.as_ref(), erasures, account };
         run.import(&sources).map_err(unfinished)?;
         if self.more {
@@ -147,11 +148,15 @@ impl Restore {
 impl Run<'_> {
     fn import(&mut self, sources: &[Source]) -> Result<(), Failure> {
         self.account.begin(sources.iter().map(|source| source.name.clone()))?;
+        self.account.begin_round(self.target)?;
         let archive = self.settings.map(open).transpose()?;
-        let marks = Marks::of_import(archive.as_ref()).with_admission(&self.erasures);
         for source in sources {
             output::note(&format!("importing {}", source.name));
-            let (sent, damage) = source.import(self.target, &marks, archive.as_ref())?;
+            let (mut sent, damage) = {
+                let marks = Marks::of_import(archive.as_ref()).with_admission(&self.erasures);
+                source.import(self.target, &marks, archive.as_ref())?
+            };
+            self.erasures.add_expired(std::mem::take(&mut sent.lineage))?;
             self.account.record(&source.name, sent, damage)?;
         }
         Ok(())
@@ -175,8 +180,9 @@ impl Run<'_> {
         output::line(&format!("{erased} runs_ended={runs_ended} not_restored={count}"))?;
         // It may hold users' text. The erasures hold only ids and numbers.
         self.account.erase().map_err(unfinished)?;
+        self.erasures.finish().map_err(unfinished)?;
         if faults.is_empty() {
-            return self.erasures.forget().map_err(unfinished);
+            return Ok(());
         }
         Err(Failure::failed(format!(
             "the restore is finished, but names {count} faults. The cluster remembers all \
@@ -187,8 +193,9 @@ impl Run<'_> {
     /// Returns the number of runs that it has ended.
     fn complete(&mut self) -> Result<u64, Failure> {
         self.account.settle(self.target, &[])?;
+        self.erasures.delete_expired(&Lineage::default())?;
         let runs_ended = self.account.cut_runs().end(self.target, None, 0)?;
-        self.erasures.apply_all()?;
+        self.erasures.apply_all(&Lineage::default())?;
         Ok(runs_ended)
     }
 
@@ -206,11 +213,19 @@ impl Run<'_> {
         let restoring = Restoring::new(source, target, marks, 0);
         let (mut listed, mut sent) = restoring.sessions(None, source.restrictions())?;
         check()?;
-        self.account.settle(target, &sent.shortfalls)?;
+        let mut shortfalls = sent.shortfalls.clone();
+        for refused in source.browser.refused().map_err(Failure::failed)? {
+            // Nothing says how long it was, so any copy from a directory counts.
+            let (life, why) = (&refused.incarnation, refused.to_string());
+            shortfalls.push(Shortfall::new(&life.session, life.created_at, Some(Seq(0)), &why));
+        }
+        self.account.settle(target, &shortfalls)?;
+        self.erasures.delete_expired(&sent.lineage)?;
         let mut cut_runs = self.account.cut_runs();
         cut_runs.append(std::mem::take(&mut sent.cut_runs));
         let runs_ended = restoring.end_runs(cut_runs)?;
-        self.erasures.apply_all()?;
+        self.erasures.apply_all(&sent.lineage)?;
+        self.account.begin_round(target)?;
         let subscriptions = restoring.subscriptions(&mut listed)?;
         check()?;
         self.account.settle(target, &subscriptions.shortfalls)?;
@@ -221,8 +236,6 @@ impl Run<'_> {
         let deleted: Vec<Life> = lives.filter(|life| self.erasures.deletes(life, None)).collect();
         self.discard(settings, &deleted)?;
         let mut damage = std::mem::take(&mut listed.damaged);
-        let refused = source.browser.refused().map_err(Failure::failed)?;
-        refused.iter().for_each(|it| output::note(&it.to_string()));
         if damage.is_empty() && self.account.missing(&self.erasures).is_empty() {
             damage.extend(restoring.clean_up(listed).err().map(|failure| failure.to_string()));
             check()?;

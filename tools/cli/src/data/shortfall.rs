@@ -3,9 +3,10 @@
 
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
+use net::FoundSession;
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Shortfall {
     pub(crate) id: String,
     pub(crate) created_at: Micros,
@@ -30,6 +31,14 @@ impl Shortfall {
             last_at: None,
             why: why.to_owned(),
         }
+    }
+
+    /// Whether the server has the life, with all events that are known to belong to it.
+    pub(crate) fn is_covered_by(&self, found: &FoundSession) -> bool {
+        found.created_at == self.created_at.0
+            && !found.is_importing
+            && self.last_seq.is_none_or(|last| found.last_seq >= last.0)
+            && found.last_event_at.map(Micros) >= self.last_at
     }
 
     pub(crate) fn life(&self) -> Option<Life> {

@@ -18,8 +18,8 @@ pub(super) struct SessionParts<'a> {
     earlier_record: Option<Box<[u8]>>,
     /// The run that is open in the record.
     pub(super) open_run: Option<CutRun>,
-    /// Whether the record counts events that the archive lacks.
-    pub(super) is_short: bool,
+    /// The record's last event, if the archive lacks that.
+    pub(super) lacked_seq: Option<Seq>,
 }
 
 impl<'a> SessionParts<'a> {
@@ -29,7 +29,8 @@ impl<'a> SessionParts<'a> {
         archived: &'a ArchivedSession<'a>,
         mut recorded: Option<Recorded>,
     ) -> Result<Self, String> {
-        let is_short = recorded.take_if(|it| archived.last < it.state.last_seq()).is_some();
+        let ahead = recorded.take_if(|it| archived.last < it.state.last_seq());
+        let lacked_seq = ahead.map(|it| it.state.last_seq());
         let recorded_seq = recorded.as_ref().map(|it| it.state.last_seq());
         let lives_on = |it: &&Recorded| {
             it.state.expires_at().is_none_or(|at| now().0 + EXPIRY_MARGIN_MICROS < at.0)
@@ -38,7 +39,7 @@ impl<'a> SessionParts<'a> {
             recorded.as_ref().filter(lives_on).and_then(|it| it.state.record.clone());
         let open_run = recorded.as_ref().and_then(|it| it.run.clone());
         let replay = begin(archived, recorded)?;
-        Ok(SessionParts { archived, replay, recorded_seq, earlier_record, open_run, is_short })
+        Ok(SessionParts { archived, replay, recorded_seq, earlier_record, open_run, lacked_seq })
     }
 
     pub(super) fn state(&self) -> SessionState {

@@ -34,7 +34,7 @@ use crate::base::parallel::{READERS, join};
 use crate::base::progress::Progress;
 use crate::base::text::escaped;
 use crate::data::export_format::GivenArchive;
-use crate::data::import::{CutRuns, Marks, Sender, Sent, Target};
+use crate::data::import::{CutRuns, Expired, Marks, Sender, Sent, Target};
 use crate::operate::ops::{Console, LocalServer};
 pub(crate) use reader::Listed;
 
@@ -330,7 +330,7 @@ impl<'a> Restoring<'a> {
         Sender::new(self.target, &self.marks, &self.progress, "restored")
     }
 
-    /// Reports and remembers a session if it has expired. Returns whether it has.
+    /// Remembers a session's origin, and reports it if it has expired. Returns whether it has.
     fn skips_expired(
         &self,
         sender: &mut Sender<'_>,
@@ -338,8 +338,14 @@ impl<'a> Restoring<'a> {
         expires_at: Option<Micros>,
     ) -> bool {
         self.active_at.fetch_max(row.active_at().0, Ordering::Relaxed);
+        sender.sent.lineage.add_fork(&row.id, row.created_at, row.forked_from.as_deref());
         let has_expired = sender.skips_expired(&row.id, expires_at);
         if let Some(time) = expires_at.filter(|_| has_expired) {
+            sender.sent.lineage.expired.push(Expired {
+                life: (row.id.as_str().to_owned(), row.created_at),
+                updated_at: row.updated_at,
+                last_seq: row.last_seq,
+            });
             let life = NumberedLife::of(row, 0).with_generation(generation);
             self.expired.lock().unwrap_or_else(PoisonError::into_inner).push((life, time));
         }

@@ -10,7 +10,7 @@ use model::life::Life;
 use model::limits::RUN_TTL_SECONDS_MAX;
 use net::MarkedLife;
 
-use super::{CutRuns, Marks, Outcome, Part, Refused, Target};
+use super::{CutRuns, Expired, Lineage, Marks, Outcome, Part, Refused, Target};
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::base::progress::Progress;
@@ -38,6 +38,7 @@ pub(crate) struct Sent {
     pub(crate) sum: Sum,
     pub(crate) cut_runs: CutRuns,
     pub(crate) shortfalls: Vec<Shortfall>,
+    pub(crate) lineage: Lineage,
 }
 
 /// A session whose parts are being sent.
@@ -177,6 +178,7 @@ impl<'a> Sender<'a> {
         part.mask(&current.redactions);
         let Part { created_at, mut restored, record, cut_run, unchanged_seq, .. } = part;
         let (session, is_last) = (restored.part.session.clone(), restored.part.is_last);
+        self.sent.lineage.add_fork(&session, created_at, restored.extras.forked_from.as_ref());
         if !current.is_left_out {
             self.progress.add(0, restored.part.events.len() as u64);
         }
@@ -198,6 +200,11 @@ impl<'a> Sender<'a> {
         let generation = part.restored.extras.generation;
         let mut current = Current { generation, is_left_out: true, ..Current::default() };
         if self.skips_expired(session, part.expires_at) {
+            self.sent.lineage.expired.push(Expired {
+                life: (session.as_str().to_owned(), created_at),
+                updated_at: part.restored.updated_at,
+                last_seq: part.unchanged_seq,
+            });
             return Ok(current);
         }
         let life = Life { session: session.clone(), created_at };
@@ -275,6 +282,7 @@ impl Sent {
         self.sum.add(other.sum);
         self.cut_runs.append(other.cut_runs);
         self.shortfalls.extend(other.shortfalls);
+        self.lineage.add(other.lineage);
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::history::CutRun;
 use model::ids::{Micros, Seq, SessionId};
 use model::run::RunId;
+use net::FoundSession;
 use serde::{Deserialize, Serialize};
 
 use super::erasures::Erasures;
@@ -40,6 +41,16 @@ pub(super) enum Entry {
     Shortfall(Shortfall),
     /// A shortfall that no other source has made up for.
     Missing(Shortfall),
+    /// The last event of a missing session on the server, before the sources of a round.
+    Before {
+        round: u64,
+        id: String,
+        last_seq: Option<u64>,
+    },
+    /// Those sources have made up for it.
+    Supplied(Shortfall),
+    /// It ends a round. From here to the next one, a session may grow by the restore's own events.
+    Settled(u64),
     /// Damage that may hide any session, event or erasure.
     Damage(String),
 }
@@ -66,14 +77,47 @@ impl<'a> Account<'a> {
         self.journal.add(sources.map(|source| Entry::Begun { source }))
     }
 
+    /// Precedes further sources, which may supply what an interrupted run has found missing.
+    pub(super) fn begin_round(&mut self, target: &Target) -> Result<(), Failure> {
+        let (round, missing) = (self.round(), self.unsupplied());
+        let found = find(target, &missing)?;
+        let before = missing.iter().zip(found).map(|(shortfall, found)| {
+            let found = found.filter(|it| it.created_at == shortfall.created_at.0);
+            let last_seq = found.filter(|it| !it.is_importing).map(|it| it.last_seq);
+            Entry::Before { round, id: shortfall.id.clone(), last_seq }
+        });
+        let before = Vec::from_iter(before);
+        self.journal.add(before)
+    }
+
+    /// The number of rounds that have ended.
+    fn round(&self) -> u64 {
+        self.journal.entries().iter().filter(|it| matches!(it, Entry::Settled(_))).count() as u64
+    }
+
+    fn unsupplied(&self) -> Vec<&Shortfall> {
+        let (mut missing, mut supplied) = (Vec::new(), BTreeSet::new());
+        for entry in self.journal.entries() {
+            if let Entry::Missing(shortfall) = entry {
+                missing.push(shortfall);
+            } else if let Entry::Supplied(shortfall) = entry {
+                supplied.insert(shortfall);
+            }
+        }
+        missing.retain(|it| !supplied.contains(it));
+        missing
+    }
+
     pub(super) fn record(
         &mut self,
         source: &str,
-        Sent { sum, cut_runs, shortfalls }: Sent,
+        Sent { sum, cut_runs, shortfalls, .. }: Sent,
         damage: Vec<String>,
     ) -> Result<(), Failure> {
         self.own_totals.insert(source.to_owned(), sum.to_string());
-        self.own_faults.extend(shortfalls.iter().map(not_restored));
+        // A later source or the archive may still complete them.
+        let pending = |it: &Shortfall| format!("incomplete so far: session {}: {}", it.id, it.why);
+        self.own_faults.extend(shortfalls.iter().map(pending));
         self.own_faults.extend(damage.iter().map(|place| damaged(place)));
 
         let runs = cut_runs.into_runs().map(|(created_at, cut)| {
@@ -128,34 +172,43 @@ impl<'a> Account<'a> {
             _ => None,
         });
         let shortfalls: Vec<&Shortfall> = recorded.chain(further).collect();
-        let ids: Vec<&str> = shortfalls.iter().map(|it| it.id.as_str()).collect();
-        let mut missing = Vec::new();
-        for (shortfall, found) in shortfalls.iter().zip(target.find_all(&ids)?) {
-            let is_supplied = found.is_some_and(|found| {
-                found.created_at == shortfall.created_at.0
-                    && !found.is_importing
-                    && shortfall.last_seq.is_some_and(|last| found.last_seq >= last.0)
-                    && found.last_event_at.map(Micros) >= shortfall.last_at
-            });
-            if !is_supplied {
-                missing.push(Entry::Missing((*shortfall).clone()));
+        let mut remaining = BTreeSet::new();
+        for (shortfall, found) in shortfalls.iter().zip(find(target, &shortfalls)?) {
+            let is_covered = found.is_some_and(|it| shortfall.is_covered_by(&it));
+            if !is_covered || shortfall.last_seq.is_none() {
+                remaining.insert(*shortfall);
             }
         }
-        self.journal.add(missing)
+
+        let (round, mut before) = (self.round(), BTreeMap::new());
+        for entry in self.journal.entries() {
+            if let Entry::Before { round: own, id, last_seq } = entry
+                && *own == round
+            {
+                before.entry(id.as_str()).or_insert(*last_seq);
+            }
+        }
+        let (earlier, mut entries) = (self.unsupplied(), Vec::new());
+        for (shortfall, found) in earlier.iter().zip(find(target, &earlier)?) {
+            if let Some(found) = found
+                && before.get(shortfall.id.as_str()).is_some_and(|it| *it < Some(found.last_seq))
+                && shortfall.is_covered_by(&found)
+                && !remaining.contains(shortfall)
+            {
+                entries.push(Entry::Supplied((*shortfall).clone()));
+            }
+        }
+        entries.extend(remaining.into_iter().cloned().map(Entry::Missing));
+        entries.push(Entry::Settled(round));
+        self.journal.add(entries)
     }
 
     /// The sessions that no source has supplied whole, and that none has deleted.
     pub(super) fn missing(&self, erasures: &Erasures<'_>) -> Vec<&Shortfall> {
-        let (mut missing, mut lives) = (Vec::new(), BTreeSet::new());
-        for entry in self.journal.entries() {
-            if let Entry::Missing(shortfall) = entry
-                && let Some(life) = shortfall.life()
-                && !erasures.deletes(&life, None)
-                && lives.insert(life)
-            {
-                missing.push(shortfall);
-            }
-        }
+        let (mut missing, mut lives) = (self.unsupplied(), BTreeSet::new());
+        missing.retain(|it| {
+            it.life().is_some_and(|life| !erasures.deletes(&life, None) && lives.insert(life))
+        });
         missing
     }
 
@@ -193,6 +246,10 @@ impl<'a> Account<'a> {
         all.extend(self.own_totals.clone());
         all
     }
+}
+
+fn find(target: &Target, shortfalls: &[&Shortfall]) -> Result<Vec<Option<FoundSession>>, Failure> {
+    target.find_all(&Vec::from_iter(shortfalls.iter().map(|it| it.id.as_str())))
 }
 
 fn print(totals: &BTreeMap<String, String>, faults: &[String]) -> Result<(), Failure> {

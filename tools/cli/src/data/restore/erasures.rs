@@ -1,5 +1,6 @@
 //! The deletions and redactions of all sources of a restore, and of the operator's lists.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -12,8 +13,8 @@ use super::journal::Journal;
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::base::progress::Progress;
-use crate::client::redact::Receipt;
-use crate::data::import::{Admission, Target};
+use crate::client::redact::{Range, Receipt};
+use crate::data::import::{Admission, Descendant, Expired, Fork, ForkTree, Lineage, Named, Target};
 use crate::data::repeat::{self, Deletion};
 
 /// An entry of the journal.
@@ -30,6 +31,17 @@ pub(super) enum Erasure {
     Undone {
         id: String,
         deleted_at: Micros,
+    },
+    Expired(Expired),
+    /// It descends from an expired session.
+    Fork(Fork),
+    /// A restore has applied all entries before this one, whose index it holds.
+    Finished(usize),
+    /// A further restore has begun after the entry with this index.
+    Resumed {
+        after: usize,
+        /// The indexes of the deletions and expiries whose sessions had been brought back.
+        void: Vec<usize>,
     },
 }
 
@@ -50,27 +62,103 @@ struct Applied {
 }
 
 impl<'a> Erasures<'a> {
-    pub(super) fn new(target: &'a Target, journal: Journal<'a, Erasure>) -> Erasures<'a> {
-        let mut undone = BTreeSet::new();
+    /// Adds this run's erasures to those of earlier runs.
+    pub(super) fn begin(
+        target: &'a Target,
+        journal: Journal<'a, Erasure>,
+        found: Vec<Erasure>,
+    ) -> Result<Erasures<'a>, Failure> {
+        let (by_id, applied) = Default::default();
+        let mut erasures = Erasures { target, journal, by_id, applied };
+        erasures.index();
+        let resumed = erasures.resumption(&found)?;
+        erasures.add(resumed.into_iter().chain(found))?;
+        Ok(erasures)
+    }
+
+    /// The journal outlives a restore, since a stale source may still follow. If the server has a
+    /// session that a finished restore had deleted, the operator has brought it back. Only a
+    /// deletion that is `given` again then applies to it.
+    fn resumption(&self, given: &[Erasure]) -> Result<Option<Erasure>, Failure> {
+        let entries = self.journal.entries();
+        let Some(&Erasure::Finished(after)) = entries.last() else { return Ok(None) };
+        // Another run has added entries just before it.
+        if after + 1 < entries.len() {
+            return Ok(None);
+        }
+        let mut given_ids = BTreeSet::new();
+        for entry in given {
+            if let Erasure::Deletion { line, .. } = entry {
+                given_ids.insert(line.id.as_str());
+            }
+        }
+        let mut void = Vec::new();
+        for (id, found) in self.on_server()? {
+            void.extend(self.by_id[id].iter().copied().filter(|index| match &entries[*index] {
+                Erasure::Deletion { line, .. } => {
+                    line.names(Micros(found.created_at)) && !given_ids.contains(id)
+                }
+                Erasure::Expired(expired) => expired.outdates(&found),
+                _ => false,
+            }));
+        }
+        Ok(Some(Erasure::Resumed { after, void }))
+    }
+
+    /// Records the expired sessions of a directory, and the forks that descend from any.
+    pub(super) fn add_expired(&mut self, lineage: Lineage) -> Result<(), Failure> {
+        let (expired, tree) = self.expired_with(&lineage);
+        let descendants = expired.into_iter().flat_map(|life| tree.descendants(life));
+        let forks = Vec::from_iter(descendants.map(|it| Erasure::Fork(it.fork.clone())));
+        self.add(lineage.expired.into_iter().map(Erasure::Expired).chain(forks))
+    }
+
+    fn add(&mut self, entries: impl IntoIterator<Item = Erasure>) -> Result<(), Failure> {
+        self.journal.add(entries)?;
+        self.index();
+        Ok(())
+    }
+
+    /// The expired sessions and the forks of the journal and of a further source.
+    fn expired_with<'b>(&'b self, further: &'b Lineage) -> (BTreeSet<&'b Named>, ForkTree<'b>) {
+        let mut expired = BTreeSet::from_iter(further.expired.iter().map(|it| &it.life));
+        let mut forks = Vec::from_iter(&further.forks);
+        for entry in self.journal.entries() {
+            if let Erasure::Expired(it) = entry {
+                expired.insert(&it.life);
+            } else if let Erasure::Fork(fork) = entry {
+                forks.push(fork);
+            }
+        }
+        (expired, ForkTree::new(forks.into_iter()))
+    }
+
+    fn index(&mut self) {
+        let journal = &self.journal;
+        let (mut undone, mut void) = (BTreeSet::new(), BTreeSet::<usize>::new());
         for entry in journal.entries() {
             if let Erasure::Undone { id, deleted_at } = entry {
                 undone.insert((id.as_str(), Some(*deleted_at)));
+            } else if let Erasure::Resumed { void: indexes, .. } = entry {
+                void.extend(indexes);
             }
         }
         let mut by_id: BTreeMap<String, Vec<usize>> = BTreeMap::new();
         for (index, entry) in journal.entries().iter().enumerate() {
             let id = match entry {
+                _ if void.contains(&index) => continue,
+                Erasure::Expired(expired) => &expired.life.0,
                 Erasure::Redaction(receipt) => &receipt.id,
                 Erasure::Deletion { line, .. }
                     if !undone.contains(&(line.id.as_str(), line.deleted_at())) =>
                 {
                     &line.id
                 }
-                Erasure::Deletion { .. } | Erasure::Undone { .. } => continue,
+                _ => continue,
             };
             by_id.entry(id.clone()).or_default().push(index);
         }
-        Erasures { target, journal, by_id, applied: Mutex::default() }
+        self.by_id = by_id;
     }
 
     /// Whether a source has deleted a life, in this generation if that is known.
@@ -91,9 +179,35 @@ impl<'a> Erasures<'a> {
         Ok(Vec::from_iter(lives))
     }
 
+    /// Deletes what older sources have supplied of sessions that have expired since. It precedes
+    /// the events that the restore appends itself, which would make those copies look newer.
+    pub(super) fn delete_expired(&self, of_archive: &Lineage) -> Result<(), Failure> {
+        let recorded = self.by_id.keys().flat_map(|id| self.of(id));
+        let recorded = recorded.filter_map(|entry| match entry {
+            Erasure::Expired(expired) => Some(expired),
+            _ => None,
+        });
+        let all: Vec<&Expired> = recorded.chain(&of_archive.expired).collect();
+        let ids: Vec<&str> = all.iter().map(|it| it.life.0.as_str()).collect();
+        for (expired, found) in all.iter().zip(self.target.find_all(&ids)?) {
+            if found.is_some_and(|found| expired.outdates(&found))
+                && let Some(life) = life(&expired.life)
+            {
+                let id = life.session.as_str();
+                // The server knows best which forks have the text.
+                self.redact(id)?;
+                let outcome = self.target.erase("delete", &life, "").map(|it| it.is_some());
+                let is_deleted = self.judge(id, outcome)?;
+                self.applied().deleted += u64::from(is_deleted);
+            }
+        }
+        Ok(())
+    }
+
     /// # Errors
     /// If the server takes no requests.
-    pub(super) fn apply_all(&self) -> Result<(), Failure> {
+    pub(super) fn apply_all(&self, of_archive: &Lineage) -> Result<(), Failure> {
+        self.redact_forks_of_expired(of_archive)?;
         let present = self.on_server()?;
         if present.is_empty() {
             return Ok(());
@@ -130,8 +244,13 @@ impl<'a> Erasures<'a> {
         format!("redacted={} deleted={}", applied.redacted.len(), applied.deleted)
     }
 
-    pub(super) fn forget(self) -> Result<(), Failure> {
-        self.journal.erase()
+    /// Records that all erasures are applied, unless one has failed.
+    pub(super) fn finish(mut self) -> Result<(), Failure> {
+        if self.journal.is_empty() || !self.faults().is_empty() {
+            return Ok(());
+        }
+        let index = self.journal.entries().len();
+        self.journal.add([Erasure::Finished(index)])
     }
 
     fn of(&self, id: &str) -> impl Iterator<Item = &Erasure> {
@@ -148,7 +267,7 @@ impl<'a> Erasures<'a> {
                     of_generation == 0 || generation.is_none_or(|it| it == of_generation);
                 is_later.then_some(line)
             }
-            Erasure::Redaction(_) | Erasure::Undone { .. } => None,
+            _ => None,
         })
     }
 
@@ -168,6 +287,54 @@ impl<'a> Erasures<'a> {
             }
         }
         Ok(())
+    }
+
+    /// The server cannot reach the forks through a session that it lacks.
+    fn redact_forks_of_expired(&self, of_archive: &Lineage) -> Result<(), Failure> {
+        let (expired, tree) = self.expired_with(of_archive);
+        for origin in expired {
+            for entry in self.of(&origin.0) {
+                let Erasure::Redaction(receipt) = entry else { continue };
+                if !receipt.created_at.parse::<Micros>().is_ok_and(|at| at.names(origin.1)) {
+                    continue;
+                }
+                for descendant in tree.descendants(origin) {
+                    let id = descendant.fork.life.0.as_str();
+                    if self.judge(id, self.redact_fork(receipt, &descendant))? {
+                        self.applied().redacted.insert(id.to_owned());
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the receipt covers no event that the server has of the fork.
+    fn redact_fork(&self, receipt: &Receipt, descendant: &Descendant<'_>) -> Result<bool, Failure> {
+        let Some(life) = life(&descendant.fork.life) else { return Ok(false) };
+        let Some(found) = self.target.find(&life.session, life.created_at)? else {
+            return Ok(false);
+        };
+        let is_redacted = Cell::new(false);
+        let shared = descendant.shared.0.min(found.last_seq);
+        receipt.repeat(shared, |Range { from, to }, has_forks| {
+            if !has_forks {
+                return Ok(None);
+            }
+            // A redaction of the wrong events could not be undone.
+            if !descendant.is_exact {
+                return Err(Failure::failed(format!(
+                    "its events {from} to {to} may have the redacted text of {}, which has \
+                     expired; redact them if they do",
+                    receipt.id
+                )));
+            }
+            let query = format!("&from={from}&to={to}&forks=true");
+            let response = self.target.erase("redact", &life, &query)?;
+            is_redacted.set(response.is_some());
+            Ok(response)
+        })?;
+        Ok(is_redacted.get())
     }
 
     fn delete(&self, id: &str, found: &FoundSession) -> Result<(), Failure> {
@@ -198,6 +365,10 @@ impl<'a> Erasures<'a> {
     fn applied(&self) -> MutexGuard<'_, Applied> {
         self.applied.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn life((id, created_at): &Named) -> Option<Life> {
+    Some(Life { session: SessionId::new(id.as_str())?, created_at: *created_at })
 }
 
 /// A stale source may have a deleted session whose id was used again. That session is skipped, or

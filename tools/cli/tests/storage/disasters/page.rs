@@ -121,6 +121,7 @@ fn shell(site: &Site, node: usize, command: &str) -> Command {
         let places = [
             ("/var/lib/starcite", server.data()),
             ("/usr/bin", &installed),
+            ("/root", server.directory()),
             ("/mnt", site.mounts()),
         ];
         let known = places.iter().find_map(|(shown, real)| {

@@ -119,19 +119,16 @@ impl Loss {
         assert_eq!(events("fork")[0]["payload"], json!({}));
         let listed = get("/v1/sessions?limit=1000".to_owned()).expect(200);
         assert_eq!(listed["sessions"].as_array().unwrap().len(), self.wanted.len() + 2);
-        assert_eq!(journals(new), 0);
+        assert_eq!(batches(new, "account"), 0);
     }
 }
 
-/// The number of batches in the journals of a server's cluster.
-fn journals(server: &Server) -> usize {
+/// The number of batches in a journal of a server's cluster.
+fn batches(server: &Server, kind: &str) -> usize {
     let manifest = node::storage::data_dir::read_manifest(server.data()).unwrap().unwrap();
     let cluster = manifest.founding.unwrap().cluster;
-    let batches = |kind| {
-        let target = format!("/ops/import/journal?name={cluster:016x}-{kind}&cursor=0");
-        ask(server, &target).as_array().unwrap().len()
-    };
-    batches("erasures") + batches("account")
+    let target = format!("/ops/import/journal?name={cluster:016x}-{kind}&cursor=0");
+    ask(server, &target).as_array().unwrap().len()
 }
 
 fn words(directory: &Path) -> Vec<String> {
@@ -177,8 +174,8 @@ fn every_order_with_a_stale_source_gives_the_same_sessions() {
     loss.check(&new);
     restore(&new, &sources.concat()).says(0, "deleted=0 runs_ended=0 not_restored=0");
     loss.check(&new);
-    // The cluster remembers the deletions by itself.
-    restore(&new, &sources[0]).says(1, "not_restored=1");
+    // The journal still has the deletions, also that of the id that was used again.
+    restore(&new, &sources[0]).says(0, "not_restored=0");
     loss.check(&new);
 }
 
@@ -268,6 +265,10 @@ fn a_damaged_session_is_named_unless_another_source_has_it() {
     assert_eq!(new.api().events("intact").len(), 3);
 
     more(&new, &words(old.data())).says(1, "session damaged was not exported");
+    // A last run that cannot print ends after it has recorded what is missing.
+    let full = fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
+    assert!(!command(&new, &[]).stdout(full).status().unwrap().success());
+    assert!(batches(&new, "account") > 0);
     let said = restore(&new, &words(&copy)).output;
     assert!(!said.contains("session damaged"), "{said}");
     assert_eq!(new.api().events("damaged"), wanted);
@@ -294,6 +295,81 @@ fn a_damaged_archive_is_named_and_keeps_no_client_out() {
     let said = restore(&new, &[]).says(1, "not_restored=1").output;
     assert!(said.contains("not restored: session a: "), "{said}");
     assert_eq!(new.api().events("b").len(), 3);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_archive_that_lacks_the_newest_events_is_named() {
+    let archive = Archive::local("v1");
+    let mut old = archive.start(&SMALL);
+    create(&old, "a");
+    append_many(&old, "a", 3);
+    archive.await_records(&old, &["a"]);
+    let copy = backup(&old, "copy").0;
+    old.kill();
+    fs::remove_file(archive.path().join("events/v1/YQ/1.ndjson")).unwrap();
+
+    let (new, flag) = (Server::start_with(&SMALL), archive.path().display().to_string());
+    let flags = vec!["--archive-dir".to_owned(), flag];
+    let said = restore(&new, &flags).says(1, "not_restored=1").output;
+    assert!(said.contains("session a: the archive has only 0 of its 3 events"), "{said}");
+    restore(&new, &[flags, words(&copy)].concat()).says(0, "not_restored=0");
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_expired_session_stays_away_and_its_forks_lose_redacted_text() {
+    let old = Server::start_with(&SMALL);
+    let api = old.api();
+    create(&old, "source");
+    api.append("source", &loose(SECRET)).expect(201);
+    api.post("/v1/sessions", &json!({"id": "fork", "fork": {"session": "source"}})).expect(201);
+    api.append("fork", &loose("its own")).expect(201);
+    api.append("source", &loose(SECRET)).expect(201);
+    let monday = words(&backup(&old, "monday").0);
+    // The receipt of a later redaction, which a session that expires at once leaves no time for.
+    let receipt = json!({
+        "id": "source",
+        "created_at": api.row("source")["created_at"],
+        "ranges": [{"from": 1, "to": 2}],
+        "in_forks": {"from": 1, "to": 2},
+    });
+    let list = old.directory().join("list");
+    fs::write(&list, receipt.to_string()).unwrap();
+    let list = vec![format!("--redactions={}", list.display())];
+    api.patch("/v1/sessions/source", &json!({"ttl_seconds": 1})).expect(200);
+    // A read could renew it.
+    thread::sleep(Duration::from_secs(2));
+    let tuesday = words(&backup(&old, "tuesday").0);
+
+    for [first, last] in [[&tuesday, &tuesday], [&tuesday, &monday], [&monday, &tuesday]] {
+        let new = Server::start_with(&SMALL);
+        more(&new, first).says(0, "differing=0");
+        restore(&new, &[last.clone(), list.clone()].concat()).says(0, "not_restored=0");
+        let events = new.api().events("fork");
+        assert_eq!((&events[0]["payload"], &events[1]), (&json!({}), &api.events("fork")[1]));
+        assert_eq!(new.api().get("/v1/sessions/source").status, 404);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_finished_restore_remembers_deletions_until_they_are_undone() {
+    let old = Server::start_with(&SMALL);
+    for id in ["deleted", "wanted"] {
+        create(&old, id);
+    }
+    let stale = words(&backup(&old, "stale").0);
+    old.api().delete("deleted");
+    let export = super::exported(&old, "before");
+    old.api().delete("wanted");
+
+    let new = Server::start_with(&SMALL);
+    restore(&new, &words(&backup(&old, "fresh").0)).says(0, "deleted=0");
+    Ended::of(import_command(&new, &[&export]).arg("--deleted")).says(0, "imported=1");
+    restore(&new, &stale).says(0, "deleted=1 ");
+    let status = |id: &str| new.api().get(&format!("/v1/sessions/{id}")).status;
+    assert_eq!((status("deleted"), status("wanted")), (404, 200));
 }
 
 #[test]
@@ -361,7 +437,8 @@ fn a_bad_argument_changes_nothing() {
         restore(&new, &[words(&series), vec![word]].concat()).says(status, text);
     }
     restore(&new, &[]).says(64, "nothing to restore from");
-    assert_eq!((new.api().get("/v1/sessions/chat").status, journals(&new)), (404, 0));
+    assert_eq!(new.api().get("/v1/sessions/chat").status, 404);
+    assert_eq!(batches(&new, "erasures") + batches(&new, "account"), 0);
 
     append_many(&old, "chat", 1);
     back_up(&old);

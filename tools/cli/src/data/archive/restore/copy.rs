@@ -73,7 +73,11 @@ impl Restoring<'_> {
             return Ok(());
         }
         self.check_fork(row, last);
-        self.short.fetch_add(u64::from(parts.is_short), Ordering::Relaxed);
+        if let Some(seq) = parts.lacked_seq {
+            self.short.fetch_add(1, Ordering::Relaxed);
+            let why = format!("the archive has only {last} of its {seq} events");
+            sender.sent.shortfalls.push(Shortfall::new(&row.id, row.created_at, Some(seq), &why));
+        }
         let found = self.target.find(&row.id, row.created_at)?;
         if found.is_some_and(|found| is_whole(&found, &state, last))
             && (is_current || !may_end_in_run(&archived)?)
