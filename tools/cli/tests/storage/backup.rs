@@ -408,7 +408,7 @@ fn an_old_copy_in_a_nodes_place_loses_nothing() {
     }
     until("the log warns of the backup", || {
         let log = cluster.nodes[0].log();
-        log.contains("joins its cluster as a new member") && log.contains("starcite import")
+        log.contains("joins its cluster as a new member") && log.contains("starcite restore")
     });
     until("the copy is taken for the original", || {
         cluster.nodes[0].log().contains("the copied data directory is up to date")
