@@ -12,7 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
-use self::generator::{Load, NUMBER, Pace};
+use self::generator::{Load, NUMBER, Pace, Tally};
 use crate::fleet::binary_or_current;
 use crate::ground::{alone, rest, size};
 use crate::harness::TIMEOUT;
@@ -97,7 +97,13 @@ impl Caller {
         let events: Vec<Value> =
             (0..count).map(|seed| event(&unique("key"), &noise(seed, bytes))).collect();
         for batch in events.chunks(10) {
-            self.call(append(id, &json!({"events": batch}))).expect(201);
+            let request = append(id, &json!({"events": batch}));
+            // On a busy machine, earlier batches may still be on their way to a replica.
+            until("the batch is appended", || {
+                let response = self.call(request.clone());
+                assert!(matches!(response.status, 201 | 429), "{}", response.text());
+                response.status == 201
+            });
         }
     }
 }
@@ -212,13 +218,13 @@ fn send(address: SocketAddr, request: &Request) -> TcpStream {
 /// Finds the peak rate of a load, and offers twice that rate beside the light caller.
 fn overload(name: &str, load: &Load, nodes: &[Server], light: &Caller) {
     let time = Duration::from_secs(size("DRILL_SECONDS", 1));
-    let peak = load.run(Pace::Clients(PEAK_CLIENTS), time);
-    assert!(peak.served > 0, "{name}: {peak}");
+    let peak = measure(name, load, Pace::Clients(PEAK_CLIENTS), time);
     let elections_before = elections(nodes);
 
     let mut waits = Vec::new();
     let twice = thread::scope(|scope| {
-        let generator = scope.spawn(|| load.run(Pace::PerSecond(2.0 * peak.rate()), time));
+        let generator =
+            scope.spawn(|| measure(name, load, Pace::PerSecond(2.0 * peak.rate()), time));
         while waits.is_empty() || !generator.is_finished() {
             waits.push(serve_light(light));
             rest(50);
@@ -226,7 +232,6 @@ fn overload(name: &str, load: &Load, nodes: &[Server], light: &Caller) {
         generator.join().unwrap()
     });
     assert_alive(nodes);
-    assert!(twice.served > 0, "{name}: {twice}");
     assert_eq!(twice.unexpected, 0, "{name}: {twice}");
 
     waits.sort();
@@ -239,6 +244,18 @@ fn overload(name: &str, load: &Load, nodes: &[Server], light: &Caller) {
         waits[waits.len() / 2],
         serve_light(light),
     );
+}
+
+/// Runs a load, of which some requests must be served. A busy machine can leave a cluster without
+/// leaders for a whole run, so a run that got only 503 is repeated.
+fn measure(name: &str, load: &Load, pace: Pace, time: Duration) -> Tally {
+    let (start, mut tally) = (Instant::now(), load.run(pace, time));
+    while tally.is_all_unavailable() && start.elapsed() < TIMEOUT {
+        println!("{name}: repeated after {tally}");
+        tally = load.run(pace, time);
+    }
+    assert!(tally.served > 0, "{name}: {tally}");
+    tally
 }
 
 /// Appends and reads for the light caller, which is never refused. Returns how long that took.

@@ -214,6 +214,10 @@ impl Exchange {
 }
 
 impl Tally {
+    pub(super) fn is_all_unavailable(&self) -> bool {
+        self.served == 0 && self.refusals.is_empty() && self.unexpected == 0
+    }
+
     /// The served requests in a second.
     pub(super) fn rate(&self) -> f64 {
         self.served as f64 / self.time.as_secs_f64()

@@ -104,7 +104,7 @@ fn the_time_of_an_event_is_read_or_refused() {
         import(&server, &[&by_hand("s", &json!({}), &at)]).says(1, &cause);
     }
     let wrong = by_hand("s", &json!({"updated_at": "yesterday"}), &json!(LONG_AGO));
-    import(&server, &[&wrong]).says(1, "line 2: `updated_at`: `yesterday` is not");
+    import(&server, &[&wrong]).says(1, "line 2: session s: `updated_at`: `yesterday` is not");
     server.api().get("/v1/sessions/s").refused(404, "session_not_found");
 }
 
