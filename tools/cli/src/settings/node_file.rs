@@ -2,7 +2,7 @@
 //! its data directory, or else the one that the packages' unit reads.
 //!
 //! Settings decide which files a command reads and writes, and where it sends credentials. So a
-//! file counts only if nobody but the caller and root can change it, or the path to it. Root
+//! file counts only if the caller and root alone can change it, or the path to it. Root
 //! therefore never follows the record in another user's data directory.
 
 use std::fs::{self, Metadata};
