@@ -124,7 +124,7 @@ fn an_existing_archive_among_them_is_refused_until_it_moves() {
     );
     assert_eq!(place.query("select title from sessions where id = 'trip'"), "Rome");
 
-    let page = include_str!("../../../docs/operating/archive.md");
+    let page = include_str!("../../../docs/CHANGELOG.md");
     let (_, statements) = page.split_once("```sql\n").unwrap();
     place.query(statements.split("```").next().unwrap());
     let url = place.environment.get_mut("DATABASE_URL").unwrap();
