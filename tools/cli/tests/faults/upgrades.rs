@@ -22,7 +22,7 @@ const CRAMPED: usize = 1;
 /// The session of [`check_redaction`].
 const REDACTED: &str = "redacted";
 
-/// The steps of `docs/operating/upgrades.md` for one node, which runs another binary afterwards.
+/// The steps of `docs/operating/cluster.md` for one node, which runs another binary afterwards.
 /// `inspect` sees the node while it is stopped.
 fn replace(
     stage: &mut Stage,

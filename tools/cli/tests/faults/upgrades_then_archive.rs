@@ -10,7 +10,7 @@ use crate::stage::Stage;
 /// The node that runs the release again.
 const OLD: usize = 2;
 
-/// Restarts a node with another program, as `docs/operating/upgrades.md` describes.
+/// Restarts a node with another program, as `docs/operating/cluster.md` describes.
 fn replace(stage: &mut Stage, node: usize, program: Option<&Path>) {
     stage.fleet.drain(node);
     stage.fleet.stop(node);

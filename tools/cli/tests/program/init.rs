@@ -13,11 +13,18 @@ use crate::harness::server::{free_port, starcite};
 use crate::harness::wait::until;
 use machine::{Machine, shell, succeeds};
 
-const PAGE: &str = include_str!("../../../../docs/start/production.md");
+const PAGE: &str = include_str!("../../../../docs/operating/production.md");
+
+/// The first block of commands in a section. A step's number may precede the title.
+fn block(page: &'static str, title: &str) -> &'static str {
+    let has_title = |section: &&str| section.lines().next().is_some_and(|it| it.ends_with(title));
+    let section = page.split("\n## ").find(has_title).expect(title);
+    section.split_once("```sh\n").unwrap().1.split_once("\n```").unwrap().0
+}
 
 fn follow_the_page(names: &[&str]) {
-    let blocks = PAGE.split("```sh\n").skip(1).map(|it| it.split_once("\n```").unwrap().0);
-    let [init, start, append] = blocks.collect::<Vec<_>>()[..] else { panic!("three blocks") };
+    let titles = ["Write the files", "Start each node", "Append"];
+    let [init, start, append] = titles.map(|title| block(PAGE, title));
     assert!([init, start, append].join("\n").replace("\\\n", "").lines().count() <= 5);
     let site = Directory::for_server();
     let nodes: Vec<_> = names.iter().map(|it| format!("{it}@127.0.0.1:{}", free_port())).collect();

@@ -1,4 +1,4 @@
-//! Runs the commands of the runbooks on real nodes.
+//! Runs the tasks of the manual's pages about a cluster on real nodes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
+use super::block;
 use super::machine::{Machine, shell, succeeds};
 use crate::harness::authority::Authority;
 use crate::harness::directory::Directory;
@@ -15,7 +16,10 @@ use crate::harness::operator::is_healthy;
 use crate::harness::server::free_port;
 use crate::harness::wait::until;
 
-const PAGE: &str = include_str!("../../../../../docs/operating/runbooks.md");
+const PAGES: &str = concat!(
+    include_str!("../../../../../docs/operating/cluster.md"),
+    include_str!("../../../../../docs/operating/production.md"),
+);
 const THREE: &str = "a@10.0.0.1,b@10.0.0.2,c@10.0.0.3";
 
 struct Site {
@@ -75,12 +79,10 @@ impl Site {
         last_line(&printed)
     }
 
-    /// Runs a section of the page until the cluster is healthy. Returns the last printed line.
+    /// Runs a section of the pages until the cluster is healthy. Returns the last printed line.
     fn follow(&mut self, title: &str) -> String {
-        let section = PAGE.split_once(&format!("\n## {title}\n")).expect(title).1;
-        let block = section.split_once("```sh\n").unwrap().1.split_once("```").unwrap().0;
         let mut printed = String::new();
-        for step in block.split("# On ").skip(1) {
+        for step in block(PAGES, title).split("# On ").skip(1) {
             let (place, commands) = step.split_once('\n').unwrap();
             printed = self.run(place, commands);
         }
@@ -150,7 +152,7 @@ fn a_dead_machine_is_replaced() {
     let mut site = Site::new(THREE).start("a and b and c");
     site.machines.remove("c");
     site.await_status(&["no sign of life"]);
-    site.follow("Replace a machine");
+    site.follow("Replace a node");
     // The quorum now needs the new machine.
     site.machines.remove("a");
     site.serves_the_chat("c");
