@@ -1,5 +1,4 @@
-//! The number of requests for each write: stores charge for them. `docs/operating/archive.md` has
-//! the figures.
+//! The number of requests for each write: stores charge for them.
 
 use std::cell::RefCell;
 use std::time::Duration;

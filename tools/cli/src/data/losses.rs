@@ -1,4 +1,16 @@
 //! Names what a command that reads a data directory leaves out because of damage.
+//!
+//! | damaged part | an export |
+//! | --- | --- |
+//! | a chunk's header or trailer | has everything |
+//! | a block | ends each session and fork before it, or continues from the archive |
+//! | the log | ends each session at the first lost entry that may concern it |
+//! | a record in a table | skips that session |
+//! | a checkpoint or snapshot file | skips that shard |
+//!
+//! A lost entry does not show its session, so all sessions of its group may be incomplete, even
+//! later ones: the entry may have created the same id. If its group is unknown too, this holds for
+//! each group of the shard that no later entry proves complete. The entry may also be an erasure.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The rows of `docs/operating/disasters.md`. Each test causes a disaster, runs the page's commands
+//! The cases of `docs/operating/restore.md`. Each test causes a disaster, runs the page's commands
 //! on real nodes, and compares what is left with what the page says.
 
 mod access;
@@ -74,7 +74,7 @@ fn two_nodes_of_three() {
     assert!(site.client().has_subscription());
     check_protected(&site);
 
-    follow(&mut site, "After a restore").succeeded();
+    follow(&mut site, "Step 3: Check the cluster").succeeded();
     let data = site.node(AFFECTED).data();
     assert_eq!(fs::read_dir(data.join("lost+found")).unwrap().count(), 0);
     assert!(data.join("backups/monday/manifest").exists(), "backups outlast the old data");
@@ -156,7 +156,7 @@ fn all_nodes_with_backups() {
     fs::remove_dir_all(site.mounts().join("volume")).expect("the archive can be removed");
     ALL.into_iter().for_each(|node| site.change_archive(node, "second-archive"));
 
-    restore(&mut site, "All nodes, with backups").missed(&[LONG, &fork]);
+    restore(&mut site, "Lists of erasures").missed(&[LONG, &fork]);
     for id in leaky {
         let chat = site.client().chat(&id);
         assert!(!chat.events[0].to_string().contains("my key"), "{id} has the text again");
@@ -203,7 +203,7 @@ fn recover_from_both(mut site: Site) {
     [DOOMED[0], LONG].iter().for_each(|id| site.await_unarchived(id));
     site.lose(&ALL);
 
-    restore(&mut site, "All nodes, with both").succeeded();
+    restore(&mut site, "All nodes, with backups").succeeded();
     site.client().check_restored(&chats);
     assert!(site.client().has_subscription());
     check_protected(&site);

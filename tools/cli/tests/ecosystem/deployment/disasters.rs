@@ -66,7 +66,7 @@ fn back_up_again(operator: &mut Operator) -> String {
     await_copies(operator, 2)
 }
 
-/// Takes steps 1 to 3 of a new cluster after these pods and their volumes are lost.
+/// Loses these pods and their volumes, and takes the steps that precede the servers' start.
 fn set_aside(operator: &mut Operator, lost: &[u64]) {
     let steps = blocks("On Kubernetes");
     lost.iter().for_each(|ordinal| operator.cluster.kill(*ordinal));
@@ -103,7 +103,7 @@ fn all_volumes_return_from_a_backup_and_the_archive() {
 
         set_aside(operator, &[0, 1, 2]);
         start_servers(operator);
-        let printed = operator.enter_in("starcite-0", "All nodes, with both", &copy);
+        let printed = operator.enter_in("starcite-0", "All nodes, with backups", &copy);
         assert!(printed.contains(&copy) && printed.contains("not_restored=0"), "{printed}");
         check_chat(operator, &early);
         check_chat(operator, &late);

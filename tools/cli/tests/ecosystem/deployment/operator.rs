@@ -1,4 +1,4 @@
-//! Enters the commands of `kubernetes.md` and `disasters.md` in `docs/operating`. Bash runs each
+//! Enters the commands of `containers.md` and `restore.md` in `docs/operating`. Bash runs each
 //! block, and passes its calls of `kubectl` and `helm` to the stand-in for Kubernetes.
 
 use std::io::{BufRead, BufReader, Write};
@@ -10,8 +10,8 @@ use super::in_own_network;
 use super::kubernetes::Kubernetes;
 use super::release::{CHART, Release};
 
-pub(super) const PAGE: &str = include_str!("../../../../../docs/operating/kubernetes.md");
-pub(super) const DISASTERS: &str = include_str!("../../../../../docs/operating/disasters.md");
+pub(super) const PAGE: &str = include_str!("../../../../../docs/operating/containers.md");
+pub(super) const RESTORE: &str = include_str!("../../../../../docs/operating/restore.md");
 
 /// The backup that the page names as an example.
 pub(super) const BACKUP: &str = "/mnt/backups/monday";
@@ -32,7 +32,7 @@ pub(super) struct Operator {
 /// The blocks of commands below a heading of either page.
 pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
     let line = format!("## {heading}\n");
-    let (_, section) = PAGE.split_once(&line).or(DISASTERS.split_once(&line)).expect(heading);
+    let (_, section) = PAGE.split_once(&line).or(RESTORE.split_once(&line)).expect(heading);
     let section = section.split("\n##").next().unwrap_or_default();
     section.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect()
 }

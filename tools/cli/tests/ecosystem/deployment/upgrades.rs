@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 
 use services::ApiServer;
 
-use super::operator::{DISASTERS, PAGE};
+use super::operator::{PAGE, RESTORE};
 use super::{output, source};
 use crate::harness::authority::Authority;
 
@@ -13,7 +13,7 @@ const FLAGS: &str = "--server-side=true --force-conflicts";
 
 /// Each call on one line. None waits, since no pod will run.
 fn upgrades() -> Vec<String> {
-    let pages = [PAGE, DISASTERS].concat().replace("\\\n", "").replace(" --wait", "");
+    let pages = [PAGE, RESTORE].concat().replace("\\\n", "").replace(" --wait", "");
     let lines = pages.lines().map(str::trim).filter(|line| line.starts_with("helm upgrade "));
     let upgrades: Vec<String> = lines.map(str::to_owned).collect();
     assert!(!upgrades.is_empty(), "the pages have such calls");

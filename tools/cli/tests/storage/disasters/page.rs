@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/operating/disasters.md` on the nodes of a [`Site`].
+//! Runs the commands of `docs/operating/restore.md` on the nodes of a [`Site`].
 //!
 //! A comment line names the nodes for the commands below it. Commands that manage the machine act
 //! on the test's processes and settings. All other commands run in a shell, with the node's paths.
@@ -9,7 +9,7 @@ use std::process::Command;
 use super::site::{AFFECTED, NODES, Site};
 use crate::harness::server::packaged;
 
-const PAGE: &str = include_str!("../../../../../docs/operating/disasters.md");
+const PAGE: &str = include_str!("../../../../../docs/operating/restore.md");
 const EDIT: &str = "editor /etc/starcite/starcite.env";
 
 /// What the commands of a section have printed.
@@ -101,7 +101,7 @@ fn run(site: &mut Site, node: usize, line: &str, transcript: &mut Transcript) {
         }
         (EDIT, "name an empty archive") => site.change_archive(node, "second-archive"),
         (EDIT, "name the copy") => site.change_archive(node, "archive-copy"),
-        ("apt install --allow-downgrades ./starcite_0.7.0*.deb", _) => site.downgrade(node),
+        ("apt install --allow-downgrades ./starcite_OLD_VERSION*.deb", _) => site.downgrade(node),
         (command, _) => {
             let output = shell(site, node, command).output().expect("there is a shell");
             transcript.text += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat());
