@@ -19,7 +19,7 @@ type Alert = (&'static str, &'static str, &'static str, &'static str);
 /// The file for Prometheus.
 pub(crate) fn rules() -> String {
     let mut text = String::from(
-        "# Written by `cargo xtask docs`. docs/operating/alerts.md explains each rule.\n\
+        "# Written by `cargo xtask docs`. docs/operating/troubleshooting.md has the remedies.\n\
          groups:\n  - name: starcite\n    rules:\n",
     );
     let of_causes = Cause::ALL.iter().map(|cause| (alert(*cause), condition(*cause)));

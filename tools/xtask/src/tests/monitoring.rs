@@ -26,23 +26,29 @@ fn no_rule_drops_the_labels_of_its_target() {
     }
 }
 
+/// An entry is a paragraph that begins with the cause, if there is one, and the alert.
 #[test]
-fn the_manual_explains_exactly_the_rules_there_are() {
-    let page = crate::root().expect("there is a root").join("docs/operating/alerts.md");
+fn the_manual_has_a_remedy_for_exactly_the_causes_and_alerts_there_are() {
+    let page = crate::root().expect("there is a root").join("docs/operating/troubleshooting.md");
     let (page, rules) = (fs::read_to_string(page).expect("it is there"), rules());
-    let mut explained: Vec<String> = page
-        .lines()
-        .filter_map(|line| line.strip_prefix("| `Starcite"))
-        .map(|row| row.split(" | ").take(3).collect::<Vec<_>>().join(" ").replace('`', ""))
-        .collect();
-    let describe = |rule: &str| {
-        let field = |name: &str| rule.lines().find_map(|line| line.trim().strip_prefix(name));
-        Some(format!("{} {} {}", rule.lines().next()?, field("severity: ")?, field("for: ")?))
+    let mut explained: Vec<&str> = Vec::new();
+    for entry in page.split("\n\n").filter(|paragraph| paragraph.starts_with("**`")) {
+        let (names, remedy) = entry.split_once(':').expect("a colon follows the names");
+        assert!(remedy.contains('.'), "{names} has no remedy");
+        explained.push(names);
+    }
+
+    let names_of = |rule: &str| {
+        let alert = rule.lines().next().expect("a rule has a name");
+        let is_about = |cause: &&Cause| rule.contains(&format!("cause='{}'", cause.name()));
+        match Cause::ALL.iter().find(is_about) {
+            Some(cause) => format!("**`{}`** (`{alert}`)", cause.name()),
+            None => format!("**`{alert}`**"),
+        }
     };
-    let mut shipped: Vec<String> =
-        rules.split("- alert: Starcite").skip(1).filter_map(describe).collect();
-    explained.sort();
-    shipped.sort();
+    let mut shipped: Vec<String> = rules.split("- alert: ").skip(1).map(names_of).collect();
+    explained.sort_unstable();
+    shipped.sort_unstable();
     assert!(Cause::ALL.len() < shipped.len());
     assert_eq!(explained, shipped);
 }

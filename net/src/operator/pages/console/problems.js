@@ -19,11 +19,11 @@ const CAUSES = {
   divided: ["The nodes form several clusters", ONE_CLUSTER],
   not_opened: [
     "The new cluster serves no clients yet",
-    "Follow “A new cluster” in `docs/operating/archive-problems.md`.",
+    "Follow “A new cluster” in `docs/operating/troubleshooting.md`.",
   ],
   node_down: [
     "A node is unreachable",
-    "Start it, or check its network. To replace it, follow `docs/operating/runbooks.md`.",
+    "Start it, or check its network. To replace it, follow `docs/operating/cluster.md`.",
     "nodes",
   ],
   node_elsewhere: ["A node belongs to another cluster", ONE_CLUSTER],
@@ -67,7 +67,7 @@ const CAUSES = {
   session_store_filling: ["The memory for sessions is filling up", MORE_SESSION_MEMORY],
   erasure_blocked: [
     "Deleted sessions cannot be erased",
-    "Follow “When erasure stops” in `docs/operating/deletion.md`.",
+    "Follow “When erasure stops” in `docs/operating/troubleshooting.md`.",
   ],
   data_replaced: ["A node replaced its damaged data", "Check its disk, then restart the node."],
   damaged_table: [
@@ -76,7 +76,7 @@ const CAUSES = {
   ],
   archive_changed: [
     "A node has another archive than before",
-    "Follow “A changed archive” in `docs/operating/archive-problems.md`.",
+    "Follow “A changed archive” in `docs/operating/troubleshooting.md`.",
   ],
   archive_down: [
     "The archive is unavailable",
@@ -92,7 +92,7 @@ const CAUSES = {
   ],
   archive_conflict: [
     "The archive holds different events",
-    "Follow “Conflicts” in `docs/operating/archive-problems.md`.",
+    "Follow “Conflicts” in `docs/operating/troubleshooting.md`.",
   ],
   archive_not_owned: [
     "Another cluster owns the archive",
@@ -108,16 +108,16 @@ const CAUSES = {
   ],
   archive_events_lost: [
     "The archive lacks evicted events",
-    "Follow “Lost events” in `docs/operating/archive-problems.md`.",
+    "Follow “Lost events” in `docs/operating/troubleshooting.md`.",
   ],
   behind_archive: [
     "A node is behind its archive",
-    "Follow “Reconciliation” in `docs/operating/archive-problems.md`.",
+    "Follow “A node behind its archive” in `docs/operating/troubleshooting.md`.",
   ],
   archives_differ: ["Nodes use different archives", "Give all nodes the same archive settings."],
   certificate_expires: [
     "A certificate needs renewal",
-    "Repair or renew its files, as in `docs/operating/runbooks.md`. The node needs no restart.",
+    "Repair or renew its files, as in `docs/operating/cluster.md`. The node needs no restart.",
   ],
   issuer_keys_missing: [
     "The token issuer's keys are unavailable",
