@@ -107,7 +107,7 @@ pub struct ServeConfig {
     pub connections_max: u32,
     /// Milliseconds that a connection may stay open without a request.
     pub idle_timeout_ms: u64,
-    /// Milliseconds that a shutdown waits for open requests and tails.
+    /// Milliseconds that a shutdown waits for leaderships to move, and then for open requests.
     pub shutdown_timeout_ms: u64,
     /// Whether the server uses io_uring.
     pub io: IoSetting,

@@ -207,13 +207,13 @@ impl Refusal {
 /// Why the process ended, if not by a clean stop. The number is the exit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fatal {
-    /// A command failed and printed the reason.
+    /// A command or the server failed, and printed the reason.
     Failed = 1,
     /// The command line or the environment has an invalid value.
     Configuration = 64,
     /// The machine lacks what the server needs: open files, a usable disk, or io_uring if required.
     Machine = 69,
-    /// The log or a checkpoint is damaged. A restart will not help.
+    /// A file or an archived session is damaged or missing. A restart will not help.
     Corruption = 70,
     /// A core stopped responding. A restart will help.
     CoreDead = 71,
@@ -243,12 +243,14 @@ impl Fatal {
     /// The explanation for operators.
     pub fn meaning(self) -> &'static str {
         match self {
-            Fatal::Failed => "A command failed for a reason it printed.",
+            Fatal::Failed => "A command or the server failed for a reason that it printed.",
             Fatal::Configuration => "The command line or the environment holds an invalid value.",
             Fatal::Machine => {
-                "The machine lacks a requirement of the server; `starcite doctor` names the requirement and the fix."
+                "The server cannot read a file, or the machine lacks a requirement, which `starcite doctor` names with its fix."
             }
-            Fatal::Corruption => "The log or a checkpoint is corrupt; a restart will not help.",
+            Fatal::Corruption => {
+                "A file of the data directory, or a session that a command restores from the archive, is damaged or missing; a restart will not help."
+            }
             Fatal::CoreDead => "A core sent no heartbeat for ten seconds; restart the server.",
             Fatal::LogWrite => {
                 "A write or sync of the log failed; a restart recovers from the data on disk."

@@ -6,7 +6,6 @@ mod memory;
 mod ops;
 mod pipe;
 mod progress;
-mod reference;
 mod settings;
 mod status;
 mod tail;

@@ -63,11 +63,11 @@ fn config() -> String {
          * any other name that is one slip away from an unset setting, such as `CLUSTER_NODE`;\n\
          * half of a group, such as a certificate without its key;\n\
          * a setting that another switches off, such as an issuer beside `STARCITE_AUTH_MODE=none`.\n\n\
-         Numbers are positive integers. Sizes are integers with a unit in powers of 1024, in upper or \
+         Numbers are positive integers. Sizes in settings are integers with a unit in powers of 1024, in upper or \
          lower case (`B`, `K`, `KB`, `KiB`, `M`, ... `T`); **without a unit they are megabytes**. \
          Boolean values are `1`, `true`, `yes`, `on` or `0`, `false`, `no`, `off`.\n\n\
          A variable under \"other names\" is read where the first one is not set.\n\n\
-         [`--env-file` and `--check`](../operating/server.md#check-the-settings) read the settings from a \
+         [`--env-file` and `--check`](../operating/production.md#check-the-settings) read the settings from a \
          file, and check them without starting a server.\n\n",
         Fatal::Configuration.status()
     );
@@ -89,7 +89,7 @@ fn config() -> String {
 
     text.push_str(
         "\n## Variables of clients\n\n\
-         The [commands](commands.md) that connect to a server read these variables. A server ignores them.\n\n",
+         The commands that connect to a server read these variables. A server ignores them.\n\n",
     );
     table(&mut text, ["variable", "meaning"]);
     for variable in &CLIENT_VARIABLES {

@@ -155,7 +155,7 @@ settings! {
     BIND "STARCITE_BIND" "bind" Text, "`0.0.0.0`"
         "Address of all ports that have no address setting of their own; `::` for IPv6 and IPv4.";
     OPS_PORT "STARCITE_OPS_PORT" "ops-port" Integer, "`STARCITE_PPROF_PORT`, else none"
-        "Separate port for health checks and metrics; if set, `PORT` no longer serves them.";
+        "Separate port for health checks, metrics, the console and `/ops/`; if set, `PORT` no longer serves them.";
     OPS_BIND "STARCITE_OPS_BIND" "ops-bind" Text, "the value of `STARCITE_BIND`"
         "Address of `STARCITE_OPS_PORT`; `127.0.0.1` keeps that port to this machine.";
     TLS_CERT "STARCITE_TLS_CERT" "tls-cert" Text, "none"
@@ -187,7 +187,7 @@ settings! {
     IDLE_TIMEOUT_MS "STARCITE_IDLE_TIMEOUT_MS" "idle-timeout-ms" Integer, "`75000`"
         "Milliseconds a connection may stay open without a request; should exceed the idle timeout of a proxy in front of the server.";
     SHUTDOWN_DRAIN_TIMEOUT_MS "STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS" "shutdown-drain-timeout-ms" Integer, "`30000`"
-        "Milliseconds that a shutdown waits for open requests and tails before it closes them.";
+        "Milliseconds that a shutdown waits for its leaderships to move, and then again for open requests and tails before it closes them.";
     IO "STARCITE_IO" "io" Word(&["auto", "uring", "plain"]), "`auto`"
         "How the server does IO: `uring` needs io_uring, `plain` uses threads and plain system calls, and `auto` uses io_uring where the machine allows it. Durability is the same.";
     LOG_SYNC "STARCITE_LOG_SYNC" "log-sync" Word(&["link", "dsync"]), "`link`"
@@ -373,7 +373,7 @@ settings! {
     ARCHIVER_ENABLED "STARCITE_ARCHIVER_ENABLED" "" Boolean, "`false`"
         "If true, selects the `postgres` archive unless another archive is configured.";
     FASTPACA_API_KEY "FASTPACA_API_KEY" "" Secret, "none"
-        "Key that every request below `/v1` must send as a bearer token; with a key, `STARCITE_AUTH_MODE` is optional.";
+        "Key that every request below `/v1` must send as a bearer token; in `jwt` mode, it opens only contexts and conversations. With a key, `STARCITE_AUTH_MODE` is optional.";
     FASTPACA_TOKEN_ESTIMATOR "FASTPACA_TOKEN_ESTIMATOR" "" Text, "`tiktoken:gpt-4o`; `bytes4` for conversations"
         "Tokenizer for messages without a token count: `tiktoken:` and a model or an encoding (`o200k_base`, `cl100k_base`), `chars4` or `bytes4`.";
     FASTPACA_FILE_TOKENS "FASTPACA_FILE_TOKENS" "" IntegerOrZero, "`1000`"
