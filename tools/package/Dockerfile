@@ -22,6 +22,8 @@ RUN groupadd --system --gid 999 starcite \
     && ln -s /data /var/lib/starcite
 COPY --from=build /starcite /usr/bin/starcite
 COPY --from=build /source/LICENSE /usr/share/doc/starcite/LICENSE
+COPY README.md /usr/share/doc/starcite/README.md
+COPY docs /usr/share/doc/starcite/docs
 COPY tools/package/entrypoint /usr/bin/starcite-entrypoint
 # An unpacked archive of the sources can lack the mode, and the classic builder has no `--chmod`.
 RUN chmod 755 /usr/bin/starcite-entrypoint

@@ -93,7 +93,7 @@ macro_rules! refusals {
 refusals! {
     /// The two nodes have no version of the peer protocol in common.
     Version = 1, "the two releases cannot serve together: upgrade through each release in turn, or stop all nodes and start them with the newest; \
-                  docs/operating/upgrades.md has the steps";
+                  \"Upgrade\" in docs/operating/cluster.md has the steps";
     /// It belongs to another cluster.
     Cluster = 2, "it belongs to another cluster";
     /// Its cluster has another number of groups.

@@ -11,6 +11,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Set up a shell", &["completions", "manual"]),
 ];
 
+const MANUAL: &str = "\
+The packages install the manual in /usr/share/doc/starcite. It begins at docs/README.md, and
+docs/operating/troubleshooting.md has a remedy for each problem that `status` reports.";
+
 /// The examples of the program itself.
 const FIRST_STEPS: &str = "\
 demo
@@ -66,7 +70,8 @@ pub(crate) fn add(program: Command) -> Command {
             template += &format!("  {name:13}{}\n", about.expect("each command is described"));
         }
     }
-    template += "\nOptions:\n{options}{after-help}";
+    template += "\nOptions:\n{options}{after-help}\n\n";
+    template += MANUAL;
     with_examples(program, FIRST_STEPS.lines()).help_template(template).mut_subcommands(|command| {
         let start = format!("{} ", command.get_name());
         with_examples(command, EXAMPLES.lines().filter(|line| line.starts_with(&start)))

@@ -1,7 +1,9 @@
 //! Builds the packages: one tree of files, as a tar archive and as a Debian package.
 
 use std::env::consts::ARCH;
+use std::ffi::OsStr;
 use std::fs::{self, Permissions};
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -42,7 +44,9 @@ const COMPLETIONS: [(&str, &str); 3] = [
 pub(crate) const BINARY: &str = "usr/bin/starcite";
 /// The harness finds the server in its own directory.
 pub(crate) const HARNESS: &str = "usr/bin/starcite-bench";
-const MANUAL: &str = "usr/share/man/man1";
+const MAN_PAGES: &str = "usr/share/man/man1";
+/// The manual keeps the source's layout below this directory, so that its links work.
+pub(crate) const MANUAL: &str = "usr/share/doc/starcite";
 
 /// The source of the server's binary.
 enum Source<'a> {
@@ -125,13 +129,37 @@ pub(crate) fn stage(root: &Path, binary: &Path, harness: &Path, tree: &Path) -> 
     for (from, to, mode) in FILES {
         put(&tree.join(to), &read(&root.join(from))?, mode)?;
     }
+    for file in manual_files(root)? {
+        put(&tree.join(MANUAL).join(&file), &read(&root.join(&file))?, 0o644)?;
+    }
     for (shell, to) in COMPLETIONS {
         let script = call(Command::new(&installed).args(["completions", shell]))?;
         put(&tree.join(to), &script, 0o644)?;
     }
-    let manual = tree.join(MANUAL);
-    fs::create_dir_all(&manual).map_err(|error| format!("{}: {error}", manual.display()))?;
-    call(Command::new(&installed).arg("manual").arg(&manual)).map(drop)
+    let pages = tree.join(MAN_PAGES);
+    fs::create_dir_all(&pages).map_err(|error| format!("{}: {error}", pages.display()))?;
+    call(Command::new(&installed).arg("manual").arg(&pages)).map(drop)
+}
+
+/// The manual's pages and pictures, relative to `root`. The examples stay out, because running them
+/// leaves dependencies and data in their directories.
+///
+/// # Errors
+/// If a directory cannot be read.
+pub(crate) fn manual_files(root: &Path) -> Result<Vec<PathBuf>, String> {
+    let (mut files, mut folders) = (vec![PathBuf::from("README.md")], vec![PathBuf::from("docs")]);
+    while let Some(folder) = folders.pop() {
+        let explain = |error: io::Error| format!("{}: {error}", folder.display());
+        for entry in fs::read_dir(root.join(&folder)).map_err(explain)? {
+            let path = folder.join(entry.map_err(explain)?.file_name());
+            if matches!(path.extension().and_then(OsStr::to_str), Some("md" | "png" | "svg")) {
+                files.push(path);
+            } else if root.join(&path).is_dir() && !path.ends_with("docs/examples") {
+                folders.push(path);
+            }
+        }
+    }
+    Ok(files)
 }
 
 /// Packs the tree into an archive with one top-level directory. Returns the file.

@@ -1,4 +1,5 @@
 mod bounds;
+mod cited_pages;
 mod dependencies;
 mod drill;
 mod features;

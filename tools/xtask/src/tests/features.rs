@@ -76,8 +76,7 @@ fn the_tests_of_each_crate_have_the_features_of_the_whole_workspace() {
     }
 
     assert!(checked > 0, "no manifest was found");
-    let advice =
-        "Enable the missing features in tools/features; see docs/internals/dependencies.md";
+    let advice = "Enable the missing features in tools/features; see docs/internals/changing.md";
     assert!(lines.is_empty(), "{}\n{advice}", lines.join("\n"));
 }
 

@@ -11,7 +11,7 @@ use std::{fs, thread};
 
 use services::{TempDir, free_port};
 
-use crate::package::{MAINTAINER, changelog_text};
+use crate::package::{MAINTAINER, MANUAL, changelog_text};
 use crate::{cargo, package, root};
 
 /// The gate does not build `starcite-bench`. Packaging only copies and strips it, as it does this.
@@ -163,8 +163,13 @@ fn is_in_debian_package(root: &Path, tree: &Path) {
     for file in files(tree) {
         let folder = file.parent().expect("it lies in a folder").display().to_string();
         // These are installed by other settings.
-        let is_special = folder.ends_with("systemd/system") || folder.ends_with("doc/starcite");
-        let asset = format!("target/package/tree/{folder}/*\"");
+        let is_special = folder.ends_with("systemd/system") || file.ends_with("LICENSE");
+        let pattern = match file.strip_prefix(MANUAL) {
+            Ok(page) if page.starts_with("docs") => format!("{MANUAL}/docs/**/*"),
+            Ok(_) => file.display().to_string(),
+            Err(_) => format!("{folder}/*"),
+        };
+        let asset = format!("target/package/tree/{pattern}\"");
         assert!(is_special || manifest.contains(&asset), "{} is left out", file.display());
     }
     assert!(manifest.contains(MAINTAINER), "the package and its changelog name the same one");
@@ -182,6 +187,12 @@ fn every_shell_has_completions_and_every_command_a_page() {
     for file in ["usr/share/starcite/alerts.yaml", "usr/share/starcite/grafana.json"] {
         assert!(tree.join(file).exists(), "{file}");
     }
+    for file in ["README.md", "docs/operating/troubleshooting.md", "docs/operating/console.png"] {
+        assert!(tree.join(MANUAL).join(file).is_file(), "{file}");
+    }
+    assert!(!tree.join(MANUAL).join("docs/examples").exists());
+    let help = package::call(Command::new(tree.join(package::BINARY)).arg("--help"));
+    assert!(String::from_utf8_lossy(&help.expect("it runs")).contains(MANUAL));
     for file in [
         "usr/share/bash-completion/completions/starcite",
         "usr/share/zsh/vendor-completions/_starcite",

@@ -104,9 +104,15 @@ impl Image {
             return fs::hard_link(env!("CARGO_BIN_EXE_starcite"), to).expect("one file system");
         }
 
+        let original = source(from.trim_start_matches("/source/"));
+        if original.is_dir() {
+            let status = Command::new("cp").arg("--recursive").arg(original).arg(to).status();
+            assert!(status.expect("there is cp").success(), "{from}");
+            return;
+        }
+
         // An archive of the sources need not keep a file's mode.
-        let content = fs::read(source(from.trim_start_matches("/source/"))).expect(from);
-        fs::write(to, content).expect("a file can be written");
+        fs::write(to, fs::read(original).expect(from)).expect("a file can be written");
     }
 
     /// Where a file of the image is on this machine.
