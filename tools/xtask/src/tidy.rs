@@ -3,6 +3,7 @@
 mod cited_tests;
 mod harness;
 mod json_values;
+pub(crate) mod length;
 mod links;
 mod markdown;
 mod order;
@@ -130,6 +131,7 @@ pub(crate) fn check(files: &[File]) -> Vec<Finding> {
         }
     }
     order::check_sizes(files, &mut findings);
+    length::check(files, &mut findings);
     links::check(files, &mut findings);
     cited_tests::check(files, &mut findings);
     harness::check(files, &mut findings);

@@ -1,6 +1,7 @@
 mod cited_tests;
 mod harness;
 mod json_values;
+mod length;
 mod links;
 mod order;
 mod width;

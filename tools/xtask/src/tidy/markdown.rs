@@ -1,4 +1,9 @@
-//! As much of Markdown's syntax as the rules about width and links need.
+//! As much of Markdown's syntax as the rules about pages need.
+
+/// Whether a program writes the whole page. It then says so below the title.
+pub(super) fn is_generated(text: &str) -> bool {
+    text.lines().nth(2).is_some_and(|line| line.starts_with("<!-- Written by `"))
+}
 
 /// The numbered lines that are outside fenced code blocks.
 pub(super) fn prose<'a>(

@@ -5,8 +5,6 @@ use crate::tidy::{Findings, markdown, numbered};
 use crate::tree::File;
 
 const COLUMNS_MAX: usize = 100;
-/// How the note in a generated page starts.
-const GENERATED: &str = "<!-- Written by `";
 
 pub(super) fn check_comments(file: &File, source: &Source, findings: &mut Findings) {
     let texts = source.comments.iter().map(|(line, comment)| {
@@ -17,7 +15,7 @@ pub(super) fn check_comments(file: &File, source: &Source, findings: &mut Findin
 }
 
 pub(super) fn check_page(file: &File, findings: &mut Findings) {
-    if !file.text.lines().any(|line| line.starts_with(GENERATED)) {
+    if !markdown::is_generated(&file.text) {
         check(file, numbered(&file.text), findings);
     }
 }
