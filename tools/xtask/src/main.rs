@@ -63,7 +63,7 @@ cargo xtask drill       long tests with real processes and faults; --kills 200 -
                         --cuts 40, --old BINARY of an older version, and names of drills may follow
 cargo xtask soak        the simulator with fresh seeds and random features, for --minutes N; also
                         takes --jobs N, and --seed N for the first seed
-cargo xtask performance measures this machine for 40 minutes, and rewrites the performance page's
+cargo xtask performance measures this machine for 30 minutes, and rewrites the performance page's
                         tables, or those that are named; `profile` measures the packages' gain
 cargo xtask package     builds the tar archive and the Debian package; `tar` for the archive only,
                         `--plain` before it for a server without profile-guided optimization

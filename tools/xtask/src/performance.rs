@@ -22,9 +22,9 @@ use self::sections::{LATENCY, SECTIONS, Section};
 use crate::cargo::{self, cargo_with, target};
 use crate::profile_guided::Tools;
 
-pub(crate) const PAGE: &str = "docs/operating/performance.md";
+pub(crate) const PAGE: &str = "docs/reference/performance.md";
 pub(crate) const MACHINE: &str = "machine";
-pub(crate) const PROFILE: &str = "profile";
+const PROFILE: &str = "profile";
 const END: &str = "<!-- end -->";
 const PEERS: [&str; 4] = ["valkey-server", "redis-server", "nats-server", "postgres"];
 
@@ -38,19 +38,19 @@ pub(crate) fn run(root: &Path, names: &[&str]) -> Result<(), String> {
         return Err(format!("the page has no section `{name}`, only {}", known.join(", ")));
     }
     let machine = machine()?;
-    cargo_with(root, &["build", "--release", "--workspace"], &[])?;
+    cargo_with(root, &["build", "--release", "-p", "starcite-cli", "-p", "starcite-bench"], &[])?;
     let mut bench = Bench::new(root)?;
-    rewrite(root, MACHINE, &machine)?;
 
     for section in SECTIONS.iter().filter(|it| names.is_empty() || names.contains(&it.name)) {
         bench.measure(section)?;
+        rewrite(root, MACHINE, &machine)?;
         rewrite(root, section.name, &table::draw(section, &bench.results)?)?;
         if section.name == LATENCY.name {
-            write(&root.join("docs/operating/appends.svg"), &latency_chart(&bench.results)?)?;
+            write(&root.join("docs/reference/appends.svg"), &latency_chart(&bench.results)?)?;
         }
     }
     if names.contains(&PROFILE) {
-        rewrite(root, PROFILE, &gain_of_profile(root, &bench)?)?;
+        println!("{}", gain_of_profile(root, &bench)?);
     }
     println!("Check that the prose of {PAGE} and of README.md agrees with the new figures.");
     Ok(())

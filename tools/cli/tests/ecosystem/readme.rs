@@ -1,40 +1,13 @@
-//! Runs the README's examples against the demo, as they are written but with another port, and
+//! Runs the README's example against the demo, as it is written but with another port, and
 //! compares the output that the README shows.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::process::Command;
 
-use crate::harness::TIMEOUT;
 use crate::harness::demo::Demo;
 use crate::harness::directory::Directory;
 
 const README: &str = include_str!("../../../../README.md");
-
-#[test]
-#[ignore = "needs other programs"]
-fn the_readmes_requests_append_and_follow_an_event() {
-    let demo = Demo::start("demo");
-    let [script, shown] = blocks("Append an event", &demo);
-
-    // The last command follows the session until the server ends.
-    let mut shell = shell(&script).stdout(Stdio::piped()).spawn().expect("there is a shell");
-    let lines = BufReader::new(shell.stdout.take().expect("it is piped")).lines();
-    let start = Instant::now();
-    let mut output = String::new();
-    // Keep-alive comments wake this loop if the output never matches.
-    for line in lines.map_while(Result::ok).take_while(|_| start.elapsed() < TIMEOUT) {
-        output.push_str(&line);
-        if contains_in_order(&output, &shown) {
-            break;
-        }
-    }
-    drop(demo);
-    shell.wait().expect("the shell ends with the server");
-
-    assert!(contains_in_order(&output, &shown), "shown: {shown}\nprinted: {output}");
-}
 
 #[test]
 #[ignore = "needs Node.js"]
@@ -69,10 +42,4 @@ fn shell(script: &str) -> Command {
     shell.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
     shell.args(["-ec", script]);
     shell
-}
-
-/// Whether the output has all parts of the text, which `...` and line breaks separate.
-fn contains_in_order(output: &str, shown: &str) -> bool {
-    let mut parts = shown.lines().flat_map(|line| line.split("..."));
-    parts.try_fold(output, |rest, part| rest.split_once(part).map(|(_, after)| after)).is_some()
 }

@@ -5,10 +5,8 @@ use crate::performance::plot::grouped;
 /// Stands for each of a load's values, in its command, its labels and its cases.
 pub(crate) const VALUE: &str = "$n";
 
-pub(crate) const SECTIONS: [Section; 12] = [
-    LATENCY, OPEN_LOOP, APPENDS, LIBRARIES, ANSWERS, BATCHES, READS, CLUSTER, PRODUCT, JOBS,
-    ARCHIVES, FOOTPRINT,
-];
+pub(crate) const SECTIONS: [Section; 10] =
+    [LATENCY, OPEN_LOOP, APPENDS, LIBRARIES, ANSWERS, BATCHES, READS, CLUSTER, PRODUCT, FOOTPRINT];
 
 #[derive(Debug)]
 pub(crate) struct Section {
@@ -62,8 +60,6 @@ impl Load {
 
 const P50: Column = Column("p50 ms", &["p50"]);
 const P99: Column = Column("p99 ms", &["p99"]);
-const IDLE_CHATS: &str =
-    "idle-chats --chats 20000 --runs 1 --operations flushes,redaction,scrub,archive,deletion";
 
 pub(crate) const LATENCY: Section = Section {
     name: "latency",
@@ -71,20 +67,18 @@ pub(crate) const LATENCY: Section = Section {
     columns: &[
         P50,
         P99,
-        Column("p99.9 ms", &["p99.9"]),
-        Column("the disk's p50 / p99 / p99.9, ms", &["device p50", "device p99", "device p99.9"]),
-        Column("ratio of p99", &["p99 / device p99"]),
+        Column("the disk's p50 / p99, ms", &["device p50", "device p99"]),
         Column("CPU per append, \u{b5}s", &["server cpu/append"]),
     ],
     loads: &[
         Load {
             command: "append --production 1 --rate $n --against-disk --seconds 4 --warmup 1",
-            values: &[1_000, 5_000, 10_000, 20_000],
+            values: &[1_000, 10_000, 20_000],
             rows: &[("$n, one node", &[""])],
         },
         Load {
             command: "append --production 3 --rate $n --against-disk --seconds 4 --warmup 1",
-            values: &[1_000, 3_000, 10_000],
+            values: &[1_000, 3_000],
             rows: &[("$n, three nodes", &[""])],
         },
     ],
@@ -112,19 +106,15 @@ const APPENDS: Section = Section {
     corner: "clients",
     columns: &[
         Column("appends a second", &["appends"]),
-        Column("ratio to Redis", &["appends / redis appends"]),
-        Column("ratio to Valkey", &["appends / valkey appends"]),
+        Column("ratio", &["appends / valkey appends"]),
         P50,
         P99,
         Column("CPU per append, \u{b5}s", &["server cpu/append"]),
     ],
     loads: &[Load {
-        command: "append --clients $n --closed --seconds 2 --warmup 0.3 --beside redis,valkey",
+        command: "append --clients $n --closed --seconds 2 --warmup 0.3 --beside valkey --producer with",
         values: &[1, 64, 256],
-        rows: &[
-            ("$n, with a producer", &["with a producer", "redis", "valkey"]),
-            ("without", &[""]),
-        ],
+        rows: &[("$n", &["", "valkey"])],
     }],
 };
 
@@ -155,13 +145,11 @@ const ANSWERS: Section = Section {
         Column("p99 ms", &["p99", "delivery p99"]),
         Column("ratio of p99", &["p99 / Valkey"]),
         Column("CPU per token, \u{b5}s", &["server cpu/token", "server cpu/delivery"]),
-        Column("ratio of CPU", &["server cpu/token / Valkey"]),
         Column("private memory, MiB", &["server private memory"]),
     ],
     loads: &[
         Load {
-            command: "answers --answers 100,300,1000 --seconds 3 --warmup 0.5 --beside valkey \
-                      --plot docs/operating/answers.svg",
+            command: "answers --answers 100,300,1000 --seconds 3 --warmup 0.5 --beside valkey",
             values: &[100, 300, 1_000],
             rows: &[("$n", &["$n answers, Starcite", "$n answers, Valkey"])],
         },
@@ -192,7 +180,6 @@ const BATCHES: Section = Section {
         Column("CPU per event, \u{b5}s", &["server cpu/event"]),
         Column("replay, MB/s", &["replay"]),
         Column("ratio", &["replay / Valkey"]),
-        Column("CPU per replayed event, \u{b5}s", &["server cpu/replayed event"]),
     ],
     loads: &[Load {
         command: "bulk --peer --producer with --seconds 2 --equal-replays 100",
@@ -200,11 +187,7 @@ const BATCHES: Section = Section {
         rows: &[
             ("$n bytes", &["100 x $n B, Starcite", "100 x $n B, Valkey"]),
             (
-                "100 MB of them, from memory",
-                &["100 MB of $n B from memory, Starcite", "100 MB of $n B from memory, Valkey"],
-            ),
-            (
-                "after a flush",
+                "100 MB of them, after a flush",
                 &["100 MB of $n B after a flush, Starcite", "100 MB of $n B after a flush, Valkey"],
             ),
         ],
@@ -226,9 +209,7 @@ const READS: Section = Section {
         command: "chat-reads",
         values: &[],
         rows: &[
-            ("last 20 messages of 20 turns", &["last 20 messages of 20 turns"]),
             ("last 20 messages of 200 turns", &["last 20 messages of 200 turns"]),
-            ("last 20, joined from tokens", &["last 20 messages, joined from tokens"]),
             (
                 "last 20, joined from streamed tokens",
                 &["last 20 messages, joined from streamed tokens"],
@@ -237,8 +218,6 @@ const READS: Section = Section {
             ("history, joined from tokens", &["history, joined from tokens"]),
             ("sidebar", &["sidebar"]),
             ("sidebar with `last_event`", &["sidebar with last_event"]),
-            ("sidebar with `last_event`, after runs", &["sidebar with last_event, after runs"]),
-            ("sidebar with 4,096 groups", &["sidebar with 4096 groups"]),
             ("sidebar on three nodes", &["sidebar on three nodes"]),
         ],
     }],
@@ -299,61 +278,13 @@ const PRODUCT: Section = Section {
         Column("of a history, ms", &["history p50"]),
         Column("of a sidebar, ms", &["sidebar p50"]),
     ],
-    loads: &[
-        Load {
-            command: "product --peer --users 60 --seconds 10 --chart docs/operating/product.svg",
-            values: &[],
-            rows: &[
-                ("complete", &["Starcite, complete", "PostgreSQL + Valkey, complete"]),
-                ("bare", &["Starcite, bare", "PostgreSQL + Valkey, bare"]),
-            ],
-        },
-        Load {
-            command: "product --peer --users 60 --seconds 10 --setup bare --memory 128MB",
-            values: &[],
-            rows: &[("bare, with 128 MB", &["Starcite, bare", "PostgreSQL + Valkey, bare"])],
-        },
-    ],
-};
-
-const JOBS: Section = Section {
-    name: "jobs",
-    corner: "job",
-    columns: &[
-        Column("an append's p50, ms", &["append p50"]),
-        Column("its p99, ms", &["append p99"]),
-        Column("time, s", &["time"]),
-    ],
     loads: &[Load {
-        command: IDLE_CHATS,
+        command: "product --peer --users 60 --seconds 10",
         values: &[],
         rows: &[
-            ("none", &["20000 chats, no operation"]),
-            ("flushes and merges of tables", &["20000 chats, flushes and merges"]),
-            ("redactions in 1,000 chats", &["20000 chats, redactions"]),
-            ("the scrub, just after a start", &["20000 chats, the scrub"]),
-            ("archiving all chats to the same disk", &["20000 chats, archiving"]),
-            ("an eviction, just after a start", &["20000 chats, an eviction"]),
-            ("deleting 2,000 archived chats", &["20000 chats, a tenth deleted"]),
+            ("complete", &["Starcite, complete", "PostgreSQL + Valkey, complete"]),
+            ("bare", &["Starcite, bare", "PostgreSQL + Valkey, bare"]),
         ],
-    }],
-};
-
-const ARCHIVES: Section = Section {
-    name: "archives",
-    corner: "layout",
-    columns: &[
-        Column("PUTs", &["puts"]),
-        Column("GETs", &["gets"]),
-        Column("LISTs", &["lists"]),
-        Column("bytes kept per token", &["kept/token"]),
-        Column("GETs per restored chat", &["restore gets/chat"]),
-        Column("lost events", &["lost events"]),
-    ],
-    loads: &[Load {
-        command: "archive-cost --layout packed,v1 --chats 300 --runs 1",
-        values: &[],
-        rows: &[("`packed`", &["SeaweedFS, packed"]), ("`v1`", &["SeaweedFS, v1"])],
     }],
 };
 
@@ -361,37 +292,24 @@ const FOOTPRINT: Section = Section {
     name: "footprint",
     corner: "bytes of",
     columns: &[
-        Column("memory", &["memory/token", "their index/chat"]),
+        Column("memory", &["memory/token"]),
         Column("log", &["log/token", "log (AOF)/token", "log (WAL)/token"]),
         Column(
             "long-term storage",
-            &[
-                "chunks/token",
-                "snapshot (RDB)/token",
-                "table and index/token",
-                "tables/chat",
-                "chunks/chat",
-            ],
+            &["chunks/token", "snapshot (RDB)/token", "table and index/token"],
         ),
     ],
-    loads: &[
-        Load {
-            command: "footprint --turns 0 --runs 1 --beside redis,postgres",
-            values: &[],
-            rows: &[
-                ("a piped token", &["AI SDK, Starcite, piped", "OpenAI, Starcite, piped"]),
-                (
-                    "a token with its own append",
-                    &["AI SDK, Starcite, single appends", "OpenAI, Starcite, single appends"],
-                ),
-                ("a token in Redis Streams", &["AI SDK, Redis", "OpenAI, Redis"]),
-                ("a token in PostgreSQL", &["AI SDK, PostgreSQL", "OpenAI, PostgreSQL"]),
-            ],
-        },
-        Load {
-            command: IDLE_CHATS,
-            values: &[],
-            rows: &[("an idle chat, in tables / chunks", &["20000 chats, filled"])],
-        },
-    ],
+    loads: &[Load {
+        command: "footprint --turns 0 --runs 1 --beside redis,postgres",
+        values: &[],
+        rows: &[
+            ("a piped token", &["AI SDK, Starcite, piped", "OpenAI, Starcite, piped"]),
+            (
+                "a token with its own append",
+                &["AI SDK, Starcite, single appends", "OpenAI, Starcite, single appends"],
+            ),
+            ("a token in Redis Streams", &["AI SDK, Redis", "OpenAI, Redis"]),
+            ("a token in PostgreSQL", &["AI SDK, PostgreSQL", "OpenAI, PostgreSQL"]),
+        ],
+    }],
 };

@@ -3,7 +3,7 @@ use std::fs;
 
 use crate::performance::results::Results;
 use crate::performance::sections::{Column, Load, SECTIONS, Section};
-use crate::performance::{self, MACHINE, PAGE, PROFILE, split, table};
+use crate::performance::{self, MACHINE, PAGE, split, table};
 
 const JSON: &str = r#"{"cases": [
     {"name": "quiet, 1000 answers, ours", "figures": [
@@ -61,9 +61,7 @@ fn the_page_shows_the_commands_and_rows_that_are_measured() {
         let labels = rows.lines().filter_map(|row| Some(row.split('|').nth(1)?.trim()));
         assert!(labels.eq(section.rows().map(|row| row.label)), "{}", section.name);
     }
-    for name in [MACHINE, PROFILE] {
-        assert!(!split(&page, name).unwrap().1.trim().is_empty(), "{name}");
-    }
+    assert!(!split(&page, MACHINE).unwrap().1.trim().is_empty());
     assert_eq!(page.lines().filter(|line| line.starts_with("| --- |")).count(), SECTIONS.len());
 }
 
