@@ -127,10 +127,11 @@ impl Details {
     }
 
     /// Requires a body of one of these media types, which the client sends as it arises.
-    pub fn streamed_body(self, media: &[&str]) -> Details {
+    pub fn streamed_body(self, description: &str, media: &[&str]) -> Details {
         let bytes = json!({"schema": with(string(), "format", "binary")});
         let content: Named = media.iter().map(|it| ((*it).to_owned(), bytes.clone())).collect();
-        Details { body: Some(json!({"required": true, "content": content})), ..self }
+        let body = json!({"required": true, "description": description, "content": content});
+        Details { body: Some(body), ..self }
     }
 
     /// Accepts parameters that other parties' clients add, and that ask for nothing.

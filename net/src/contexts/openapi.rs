@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use sessions::openapi::{
-    self, Named, add_paths, any_object, boolean, integer, list, one_of, or_null, reference, string,
-    text, time, with,
+    self, Named, add_paths, any_object, boolean, described, integer, list, one_of, or_null,
+    reference, string, text, time, with,
 };
 
 use super::routes::{ROUTES, details};
@@ -30,10 +30,10 @@ fn schemas() -> Named {
         }
         ContextInput {
             "token_budget": integer(1),
-            "trigger_ratio?": ratio,
+            "trigger_ratio?": described(ratio.clone(), "0.7 if absent"),
             "policy?": reference("Policy"),
             "metadata?": any_object(),
-            "status?": status,
+            "status?": described(status.clone(), "`tombstoned` acts like a deletion"),
         }
         ConversationInput { "metadata?": any_object() }
         MetadataInput { "metadata": any_object() }
@@ -69,7 +69,7 @@ fn schemas() -> Named {
         }
         MessageInput {
             "role": string(),
-            "parts": list(&any_object()),
+            "parts": described(list(&any_object()), "They can have 32 types besides `text`"),
             "metadata?": any_object(),
             "token_count?": integer(0),
         }
@@ -103,7 +103,8 @@ fn schemas() -> Named {
         MessageList { "messages": messages }
         MessagePage { "messages": messages, "next_cursor": integer(0) }
         Segment {
-            "type": one_of(&["live", "summary"]),
+            "type": described(one_of(&["live", "summary"]),
+                "`live` for messages from the log, `summary` for a client's replacement"),
             "from_seq": or_null(integer(0)),
             "to_seq": or_null(integer(0)),
         }
@@ -111,7 +112,7 @@ fn schemas() -> Named {
             "messages": messages,
             "version": integer(0),
             "token_count": integer(0),
-            "used_tokens": integer(0),
+            "used_tokens": described(integer(0), "The tokens of the returned messages"),
             "needs_compaction": boolean(),
             "metadata": any_object(),
             "segments": list(&reference("Segment")),

@@ -14,21 +14,25 @@ use crate::native::pipe::PRODUCER_SEQ_MAX;
 pub(crate) fn list_parameters() -> Vec<Value> {
     let cursor =
         "Sessions after this position: the `next_cursor` of a page in the same order, or an id";
-    let include = "Gives each session its newest event; `limit` is then 100 at most";
+    let include = "Gives each session the newest of its last 16 events that is no run event; \
+                   `limit` is then 100 at most";
+    let damaged = "A single node names unreadable sessions in `damaged` instead of failing with \
+                   503, except for a token of the tenant `service`";
+    let tenant = "Sessions of this tenant. A token of another tenant gets `forbidden_tenant`";
     let order = with(one_of(&["id", "recent"]), "default", "id");
     let archived = with(one_of(&["false", "true", "all"]), "default", "false");
     vec![
         count("limit", "Sessions at most", 1, LIST_LIMIT_MAX.into(), LIST_LIMIT_DEFAULT),
         parameter("cursor", cursor, &text()),
-        parameter("order", "By id, or the newest activity first", &order),
+        parameter("order", "By id, or newest first by last event or else creation", &order),
         parameter("include", include, &one_of(&["last_event"])),
         parameter("archived", "Whether hidden sessions are listed", &archived),
-        parameter("damaged", "Names unreadable sessions instead of failing", &one_of(&["skip"])),
+        parameter("damaged", damaged, &one_of(&["skip"])),
         parameter("forked_from", "Forks of this session alone", &text()),
         parameter("metadata.user", "Sessions whose metadata has this text as `user`", &string()),
         filters(),
         parameter("owner", "Sessions of this owner alone, as in `user:ann`", &text()),
-        parameter("owner_tenant", "Sessions of this tenant, which a token must reach", &text()),
+        parameter("owner_tenant", tenant, &text()),
     ]
 }
 
@@ -45,9 +49,14 @@ pub(crate) fn deletion_parameters() -> Vec<Value> {
 /// What the query of a streamed append says about all its events.
 pub(crate) fn stream_parameters() -> Vec<Value> {
     let producer = "Lets the server skip the stored events when the stream is sent again";
-    let first = "The producer's number of the first event; 1 if absent";
+    let first = "The producer's number of the first event; 1 if absent. With it, an upload \
+                 continues the producer's earlier uploads and batches. Retry an upload as an \
+                 upload, and a batch as a batch. Send a number above 1 only after a response had \
+                 `streamed_ms`";
+    let kind = "The type of all events; each line is then a payload. Without it, a server-sent \
+                event takes its payload's `type`, or else its own name, or else `message`";
     vec![
-        parameter("type", "The type of all events; each line is then a payload", &text()),
+        parameter("type", kind, &text()),
         parameter("source", "The source of the events that have none", &text()),
         parameter("producer_id", producer, &text()),
         parameter("producer_seq", first, &from_to(1, PRODUCER_SEQ_MAX)),
@@ -66,7 +75,7 @@ pub(crate) fn socket_parameters() -> Vec<Value> {
 /// The further parameters of a tail of server-sent events.
 pub(crate) fn event_stream_parameters() -> Vec<Value> {
     let cursors = "Whether a cursor without an event comes as the event `cursor`, which Firefox \
-                   and Safari need to resume";
+                   and Safari need to resume. Its data has the member `cursor`";
     let cursors = parameter("cursor_events", cursors, &boolean());
     let parameters = [
         types(),
@@ -116,7 +125,9 @@ pub(crate) fn exclude_types() -> Value {
 }
 
 pub(crate) fn life() -> Value {
-    let description = "The `created_at` of the session: a later one with the same id is refused";
+    let description = "The `created_at` of the session: a later one with the same id is refused. A \
+                       time in whole milliseconds names the session of that millisecond, and fails \
+                       with 400 if the present and the last deleted one both match";
     parameter("created_at", description, &time())
 }
 
@@ -126,20 +137,26 @@ pub(crate) fn last_event_id() -> Value {
 }
 
 pub(crate) fn join_ignore() -> Value {
-    let description =
-        "With `join`: more members that may differ, as paths with commas between them";
+    let description = "With `join`: up to 64 more members that may differ, as paths with commas \
+                       between them. These always may: `obfuscation`, `sequence_number`, \
+                       `created`, `usage`, `timings`, `created_at`, `usageMetadata`, `createTime` \
+                       and `candidates.0.safetyRatings`. So may `p`, if the joined text is within \
+                       `choices` or `delta`";
     parameter("join_ignore", description, &text())
 }
 
 pub(crate) fn join_across() -> Value {
-    let description = "With `join`: whether events are joined across those that are not shown";
+    let description = "With `join`: whether events are joined across those that are not shown. \
+                       `source` and `metadata` do not keep two writers apart";
     parameter("join_across", description, &boolean())
 }
 
 /// The text in which joined events differ.
 pub(crate) fn join() -> Value {
-    let description =
-        "Neighbours that differ in the text at this path of the payload are one event";
+    let description = "Neighbours that differ in the text at this path of the payload are one \
+                       event: the last of them, with the whole text and `first_seq`. Whitespace \
+                       and the order of members do not count. A joined event holds up to 64 KiB, \
+                       or twice that to keep a surrogate pair together";
     parameter("join", description, &text())
 }
 

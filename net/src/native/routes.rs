@@ -169,6 +169,8 @@ pub(super) fn details(operation: Operation) -> Details {
     const NO_RUN: &str = "No run is active, or not this one";
     const FORKS: &str =
         "Whether the forks that show these events lose them too; required if there are any";
+    const SINCE: &str =
+        "Sends the runs first that ended after this seq. `join_across` then has no effect";
     const UPGRADED: &str =
         "The connection is a WebSocket from now on; each frame holds events as JSON";
     let seq =
@@ -265,7 +267,7 @@ pub(super) fn details(operation: Operation) -> Details {
         O::FollowRun => Details::events()
             .also(204, NO_RUN)
             .parameters([
-                seq("since", "Sends the runs first that ended after this seq", 0),
+                seq("since", SINCE, 0),
                 types(),
                 join(),
                 life(),

@@ -19,7 +19,9 @@ use sessions::openapi::{
 /// All schemas of sessions, events and runs.
 pub(crate) fn all() -> Named {
     let (seq, principal) = (integer(0), reference("Principal"));
-    let flag = |description| described(or_null(boolean()), description);
+    let nullable = |schema, description: &str| described(or_null(schema), description);
+    let flag = |description: &str| nullable(boolean(), description);
+    let reason = nullable(text(), "The server cuts it to 1,024 bytes of JSON");
     let ttl = "Seconds after its last event, after which the session is deleted";
     let ttl = described(or_null(integer(1)), ttl);
     let expires_at = described(or_null(time()), "When the session is deleted");
@@ -32,7 +34,7 @@ pub(crate) fn all() -> Named {
         ErrorResponse {
             "error": text(),
             "message": string(),
-            "current_version?": integer(0),
+            "current_version?": described(integer(0), "Comes with a conflict of versions"),
             "active?": reference("ActiveRun"),
         }
         Health { "status": text(), "mode?": text(), "reason?": text() }
@@ -63,20 +65,24 @@ pub(crate) fn all() -> Named {
         }
 
         SessionInput {
-            "id?": or_null(text()),
+            "id?": nullable(text(), "Any text except `.`, `..` and the ids that the server uses \
+                itself. The server chooses one if it is absent"),
             "title?": or_null(string()),
             "metadata?": or_null(any_object()),
             "owner?": or_null(reference("Owner")),
-            "creator_principal?": or_null(reference("Principal")),
+            "creator_principal?": nullable(reference("Principal"),
+                "The creator and the tenant, on a server without authentication only"),
             "ttl_seconds?": ttl,
             "expires_at?": expires_at,
             "fork?": or_null(reference("ForkInput")),
-            "idempotency_key?": described(or_null(text()), "Where the server chooses the id: \
-                a repeated request is answered 200 with the same session"),
+            "idempotency_key?": nullable(text(), "Without `id`: a repeated request gets 200 and \
+                the same session, until that is deleted. A key is scoped to the tenant, the \
+                caller, the owner and a fork's source. Choose random keys, because the id derives \
+                from the key"),
         }
         ForkInput {
             "session": text(),
-            "seq?": or_null(integer(0)),
+            "seq?": nullable(integer(0), "The last inherited event; all events if absent"),
             "share?": flag("The server chooses the id and shares the events, \
                 also if the request has an `id`"),
         }
@@ -84,8 +90,9 @@ pub(crate) fn all() -> Named {
         SessionChange {
             "title?": or_null(string()),
             "metadata?": any_object(),
-            "remove_metadata?": described(removed, "Top-level keys that the metadata loses"),
-            "expected_version?": or_null(integer(1)),
+            "remove_metadata?": described(removed, "Top-level keys that the metadata loses. An \
+                absent key is no error, but a key that `metadata` sets is"),
+            "expected_version?": nullable(integer(1), "The version that the session must have"),
             "ttl_seconds?": ttl,
             "expires_at?": expires_at,
         }
@@ -121,7 +128,8 @@ pub(crate) fn all() -> Named {
             "deleted_at": time(),
             "erased_at?": time(),
             "waiting_for?": list(&text()),
-            "kept_by?": list(&text()),
+            "kept_by?": described(list(&text()), "Up to 10,000 direct, indirect or expired forks \
+                that hold some of the events, and `archive ID` if its bucket keeps old versions"),
         }
         SeqRange { "from": integer(1), "to": integer(1) }
         Redactions {
@@ -137,15 +145,16 @@ pub(crate) fn all() -> Named {
         EventInput {
             "type": text(),
             "payload": any_object(),
-            "actor?": or_null(text()),
+            "actor?": nullable(text(), "With an access token, only the token's principal"),
             "producer_id?": or_null(text()),
             "producer_seq?": or_null(integer(1)),
-            "producer_epoch?": or_null(integer(0)),
+            "producer_epoch?": nullable(integer(0), "Each epoch has its own `producer_seq`"),
             "source?": or_null(text()),
             "idempotency_key?": or_null(text()),
             "metadata?": or_null(any_object()),
             "refs?": or_null(any_object()),
-            "expected_seq?": or_null(integer(0)),
+            "expected_seq?": nullable(integer(0), "The `last_seq` that the session must have. In \
+                a batch, only the first event can carry it"),
             "close?": close,
             "run?": run,
         }
@@ -174,10 +183,12 @@ pub(crate) fn all() -> Named {
         }
         StreamAppended {
             "events": described(integer(0), "How many of this upload's events are stored"),
-            "first_seq?": integer(1),
+            "first_seq?": described(integer(1), "Only if the upload begins with number 1"),
             "last_seq?": seq,
             "producer_seq?": integer(1),
-            "streamed_ms?": described(integer(0), "The time from the first byte to the last"),
+            "streamed_ms?": described(integer(0), "With `producer_seq`: the time from the body's \
+                first byte to its last. Two blank lines with a pause between them store nothing, \
+                and show whether a proxy buffers"),
             "after_done?": described(string(), "The start of what followed `[DONE]`"),
             "stop?": described(boolean(), "The worker of the run was asked to stop"),
         }
@@ -221,22 +232,26 @@ pub(crate) fn all() -> Named {
         }
         RunInput {
             "worker?": or_null(text()),
-            "ttl_seconds?": or_null(from_to(1, RUN_TTL_SECONDS_MAX.into())),
-            "metadata?": or_null(any_object()),
+            "ttl_seconds?": nullable(from_to(1, RUN_TTL_SECONDS_MAX.into()),
+                "Seconds without an append or a renewal, after which the run is lost"),
+            "metadata?": nullable(any_object(), "It goes into `run.started`"),
             "idempotency_key?": or_null(text()),
             "takeover?": flag("Ends another run that is active"),
-            "on_lost?":
-                described(or_null(any_object()), "A payload that is appended if the run is lost"),
+            "on_lost?": nullable(any_object(), "A payload of up to 64 KiB that is appended if the \
+                run is lost. Its `type` is the event's type. If it has none, or that of a run \
+                event, the type is `message`"),
         }
         RunStarted { "run": integer(1), "seq": integer(1), "expires_at": time() }
         RunRenewed { "expires_at": time(), "stop?": boolean() }
-        RunStopInput { "reason?": or_null(text()) }
+        RunStopInput { "reason?": reason }
         RunStopping { "run": integer(1), "stop": boolean() }
-        RunEndInput { "status": one_of(&["done", "failed", "stopped"]), "reason?": or_null(text()) }
+        RunEndInput { "status": one_of(&["done", "failed", "stopped"]), "reason?": reason }
         RunEnded { "run": integer(1), "status": text() }
     };
     schemas["Owner"]["description"] =
-        "The principal for whom a service creates a session. It becomes the creator".into();
+        "The principal for whom a service creates a session. It becomes the creator. A user or an \
+         agent that names one gets `forbidden`. Without authentication, anyone can name one"
+            .into();
     schemas["ForkInput"]["description"] =
         "A session whose events up to `seq` the new one begins with".into();
     schemas["Appended"]["description"] =

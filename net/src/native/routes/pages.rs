@@ -6,7 +6,7 @@
 use model::error::Code;
 use model::limits::{PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX};
 use serde_json::Value;
-use sessions::openapi::{Details, count, from_to, parameter, with};
+use sessions::openapi::{Details, from_to, parameter, with};
 
 use crate::native::openapi::{
     after, exclude_types, join, join_across, join_ignore, last, life, types, view,
@@ -27,12 +27,17 @@ pub(crate) fn of_payloads() -> Details {
 
 fn page(schema: &str, view: Option<Value>) -> Details {
     let before = "The events just before this seq, in place of `cursor`";
-    let max_bytes = "Bytes of events at most, unless the page has only one";
+    let max_bytes = "Bytes of events at most, unless the page has only one. An event counts in \
+                     full, also with `view=payload`";
+    let limit = format!(
+        "Events at most, counted after the filters and `join`. The default is `last`, or else \
+         {PAGE_LIMIT_DEFAULT}"
+    );
     let parameters = [
         after(),
         last(1, PAGE_LIMIT_MAX.into()),
         parameter("before", before, &from_to(1, i64::MAX as u64)),
-        count("limit", "Events at most", 1, PAGE_LIMIT_MAX.into(), PAGE_LIMIT_DEFAULT),
+        parameter("limit", &limit, &from_to(1, PAGE_LIMIT_MAX.into())),
         types(),
         join(),
         life(),

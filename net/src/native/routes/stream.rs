@@ -14,8 +14,13 @@ sessions::routes! {
 }
 
 pub(crate) fn details() -> Details {
+    let body = "The server skips a byte-order mark, blank lines, and the comments, ids, retry \
+                times and keep-alives of server-sent events. Data is a keep-alive if it is blank, \
+                `null`, an empty string or an empty list, or starts with a colon. So is data that \
+                is no object, if its text or its event's name is `ping`, `pong`, `keep-alive` or \
+                `heartbeat`. Data after `[DONE]` is not stored";
     Details::json("StreamAppended")
-        .streamed_body(&["application/x-ndjson", "application/jsonl", "text/event-stream"])
+        .streamed_body(body, &["application/x-ndjson", "application/jsonl", "text/event-stream"])
         .parameters(stream_parameters())
         .errors(&[
             Code::InvalidEvent,
