@@ -472,6 +472,8 @@ const _: () =
     assert!(SUBSCRIPTION_LINKS_MAX * (SUBSCRIPTION_PATH_BYTES_MAX + 128) < BODY_BYTES_MAX);
 /// Bytes of each other text in a subscription's settings.
 pub const SUBSCRIPTION_TEXT_BYTES_MAX: usize = 2_048;
+/// Segments of a subscription's pattern. With many wildcards each path would take long to compare.
+pub const PATTERN_SEGMENTS_MAX: usize = 32;
 /// Milliseconds for which a worker has a wake if the subscription does not say.
 pub const SUBSCRIPTION_LEASE_MS_DEFAULT: u64 = 30_000;
 /// The least of these milliseconds.

@@ -4,7 +4,7 @@ use model::ids::SessionId;
 use model::intent::is_private;
 use model::json::{Json, JsonObject};
 use model::limits::{
-    FEED_LEASE_MS_DEFAULT, FEED_TYPES_MAX, SUBSCRIPTION_LEASE_MS_DEFAULT,
+    FEED_LEASE_MS_DEFAULT, FEED_TYPES_MAX, PATTERN_SEGMENTS_MAX, SUBSCRIPTION_LEASE_MS_DEFAULT,
     SUBSCRIPTION_LEASE_MS_MAX, SUBSCRIPTION_LEASE_MS_MIN, SUBSCRIPTION_PATH_BYTES_MAX,
     SUBSCRIPTION_STREAMS_MAX, SUBSCRIPTION_TEXT_BYTES_MAX,
 };
@@ -12,9 +12,6 @@ use model::limits::{
 use super::feed::{FeedSettings, Start};
 use super::refusal::Refusal;
 use super::state::{Delivery, Settings};
-
-/// Segments of a pattern. With many wildcards each path would take long to compare.
-const PATTERN_SEGMENTS_MAX: usize = 32;
 
 /// The object in a body. An empty body is an empty object.
 ///
