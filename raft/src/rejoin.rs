@@ -35,6 +35,10 @@
 //! campaign with such a log itself: the lost entries may be in the longest one. This is safe if all
 //! others have answered and no other node loses entries in the meantime. The node with the longest
 //! log can be elected. If that log was lost too, the node asks again after some election timeouts.
+//!
+//! Continuing without a silent voter keeps the group available, but has a risk. If the disk has
+//! lost acknowledged entries that only this voter has, they are lost. If it has lost a vote, a term
+//! may have two leaders.
 
 use crate::limits::{REJOIN_CONTACT_TIMEOUTS, REJOIN_RETRY_TIMEOUTS, VOTERS_NAMED_MAX};
 use crate::message::{Body, EntryId, Index, Life, NodeId};

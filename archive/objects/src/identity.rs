@@ -1,5 +1,8 @@
 //! The identity of the archive in a bucket: its id, its layout and its owner.
 //! `conditions` probes the store, and `counters` remember the identity.
+//!
+//! Several nodes may start at once on an empty store that ignores conditional writes. A delayed
+//! write can then replace the id after others have used it, and deletions wait for the old id.
 
 pub(crate) mod conditions;
 pub(crate) mod counters;

@@ -5,8 +5,13 @@
 //! check, which rejects the server. A claim that stays proves that the owner has stopped. An idle
 //! archive thus gets no writes, and the clocks of two clusters are never compared.
 //!
-//! Copies of a data directory share their cluster's id. So each node also has a [`Seat`] that
-//! names its directory, and a server on another directory claims the seat in the same way.
+//! Copies of a data directory share their cluster's id. So each node also has a [`Seat`] that names
+//! its directory, and a server on another directory claims the seat in the same way. Each node
+//! guards only its own seat. So a copy of a whole cluster gets the seat of a node that is down, and
+//! a clone of a running machine's memory shares the original's seat.
+//!
+//! A displaced owner can write until its next checks. If the archive loses the owner's note, the
+//! first server that checks takes the archive, unless it was rejected before.
 
 use std::fmt;
 use std::sync::Arc;

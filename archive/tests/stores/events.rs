@@ -111,6 +111,7 @@ fn very_large_events(place: &TestArchive) {
     check(&reader.read(&row, 1, last), 1, &written[..usize::try_from(last).unwrap()]);
 }
 
+/// Archived events only grow: a writer that is behind removes none of the other one's.
 fn two_writers_of_one_session(place: &TestArchive) {
     let (row, written) = (row("ses_two"), events(1, 400));
     let writers: Vec<_> = [7, 11].map(|step| (place.open(), step)).into();

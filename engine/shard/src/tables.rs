@@ -3,6 +3,8 @@
 //!
 //! No operation waits for the disk. It takes its pages from a [`PageSource`], and fails with
 //! [`Unread::Pending`] if one has yet to arrive. The caller then retries.
+//!
+//! A table has no size limit. If a backup has linked it, the next erasure may copy gigabytes.
 
 pub(crate) mod builder;
 pub(crate) mod cache;

@@ -13,6 +13,11 @@
 //! and nothing is replicated: each node repairs the archive from its own replicas (`plan`,
 //! `repair`), and reports its own `findings`. If the archive has lost its `identity`, a node writes
 //! that again. Another archive at the same place needs `trust`.
+//!
+//! A counter does not show single lost objects, a store that loses only the writes since the last
+//! check, or the lost writes of a node that has left. A read, an eviction or the sample finds
+//! those, but none of them compares titles or metadata. A node on a volume snapshot serves its old
+//! state until it has compared, and its history diverges if it takes appends meanwhile.
 
 mod audit;
 mod catch_up;

@@ -1,4 +1,8 @@
 //! The steps of a redaction in any archive, and the sweep for writes that came after them.
+//!
+//! In `v1` and PostgreSQL, a removed node does not undo its own late write. The sweep does, while
+//! the redaction is less than 30 days old. A damaged object after the redacted range is skipped,
+//! and its record may keep fingerprints or replacement messages.
 
 use model::ending::NumberedLife;
 use model::ids::Micros;

@@ -5,6 +5,9 @@
 //!
 //! The digest of a history covers only the seq and the time of each event. So a redaction leaves it
 //! as it is, and no digest confirms a guess of a redacted text.
+//!
+//! Two imports of one session can give different events the same times, and so the same digests. A
+//! restore compares the text of the newest such objects, but a read of evicted events does not.
 
 use model::archived::Point;
 

@@ -1,4 +1,7 @@
 //! The switch from the layout `v1` to `packed`, and the conversion of a session.
+//!
+//! After the switch, a session whose evicted events cannot be read from `v1` is not archived any
+//! further. The node reports a conflict.
 
 use model::archived::Point;
 use model::ending::NumberedLife;

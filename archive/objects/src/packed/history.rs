@@ -1,4 +1,8 @@
 //! All that the layout `packed` has of one incarnation: its objects, and the later parts in packs.
+//!
+//! After an archive has gone back in time, its packs stand in for a lost object only if their parts
+//! form a chain with the remaining objects. Otherwise a restore reports missing events until a node
+//! has repaired the session.
 
 use model::archived::Point;
 use model::ending::NumberedLife;

@@ -298,6 +298,7 @@ fn assert_whole(node: &Node) {
     assert_eq!(restore(&node.bucket), (all, Vec::new()));
 }
 
+/// A pack is removed only after sessions' own objects or tombstones cover each of its parts.
 #[test]
 fn a_chat_costs_one_put_and_is_whole_after_each_flush() {
     let bucket = Memory::default();
@@ -605,6 +606,7 @@ fn a_writer_that_hangs_through_a_deletion_removes_what_it_wrote() {
     }
 }
 
+/// A receipt is complete only after all packs that may hold the session are gone.
 #[test]
 fn erasure_waits_for_the_packs_of_its_moment_only() {
     let node = Node::on(&Memory::default());

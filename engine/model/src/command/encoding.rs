@@ -1,5 +1,9 @@
 //! A command in the log: a format number and an rkyv archive. The log record around it has a
 //! checksum, which is compared before the archive is read.
+//!
+//! Format 2 added batches, imports, watermarks and contexts. Format 3 added deletions, forks,
+//! expiry, splits and runs, and format 4 `CreateSession`, restores and redactions. A further format
+//! needs a new peer protocol.
 
 use rkyv::Deserialize;
 use rkyv::api::high::HighDeserializer;

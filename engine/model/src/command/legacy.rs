@@ -6,6 +6,9 @@
 //! [numbers lives](super::Decoded::numbers_lives). Patches are proposed in the oldest form that has
 //! their effect, because 0.7.0 rejects a [`PatchRemoving`] without keys. 0.7.0 also forwards an
 //! [`Import`] or an [`ImportWith`] to learn whether a session's import is complete.
+//!
+//! `Create`, `CreateExpiring`, `Fork` and `ImportWith` are read as `CreateSession`, every patch as
+//! `PatchRemoving`, and `MarkArchived` as `MarkLives`.
 
 use std::borrow::Cow;
 

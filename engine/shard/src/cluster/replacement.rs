@@ -3,6 +3,9 @@
 //! Damaged files may hide votes and acknowledgements, so the node can only return as a new member.
 //! It first discards its files, which it may do only while every group has an intact majority
 //! without them. Damage can stay unnoticed, so a node reads its own files before it consents.
+//!
+//! The node keeps no copy of its files: its disk may lack the room, and erasure would not reach the
+//! copy. Nor does erasure reach the files while the node waits for consent.
 
 use std::collections::BTreeMap;
 

@@ -6,6 +6,9 @@
 //! carried out may not, or it could take effect twice. The exceptions are reads, and appends that
 //! the session recognizes as duplicates. For other commands, the caller may learn from the log that
 //! an [attempt](model::request::Attempt) is lost, which counts as not carried out.
+//!
+//! A retried append is stored twice if the session forgets its producer during the retries. That
+//! takes a whole table of other producers within seconds.
 
 use model::api::Reply;
 use model::cluster::{MemberId, NameTag};

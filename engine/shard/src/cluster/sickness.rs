@@ -2,7 +2,8 @@
 //! endangers elections and most other nodes are much faster. So neither a distant zone nor a load
 //! that slows all nodes is a sickness.
 //!
-//! A node compares its median round trip, so one slow link moves no leader.
+//! A node compares its median round trip, so one slow link moves no leader. A node whose links lose
+//! packets regains its leaderships after a wait and a trial, even if the loss continues.
 
 use std::fmt;
 

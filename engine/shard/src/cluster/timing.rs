@@ -1,4 +1,8 @@
 //! Times of elections, heartbeats, pulses and quiet groups.
+//!
+//! Replacing a dead leader takes three round trips. If they exceed the election timeout, elections
+//! fail until the backoff covers them. If one round trip takes several timeouts, a group may never
+//! elect a leader.
 
 use model::ids::Duration;
 

@@ -12,7 +12,7 @@
 //!    that the checkpoint covers are released, and the previous checkpoint is removed.
 //!
 //! A start loads the sessions of a checkpoint without tables as dirty records, so the first flush
-//! converts it.
+//! converts it. Without room for those tables, the disk counts as full until deletions free some.
 
 mod compression;
 pub(crate) mod other_keys;

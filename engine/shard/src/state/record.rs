@@ -8,7 +8,8 @@
 //! or sharing. So a restored fork is an independent session.
 //!
 //! A session with too much state has a *partial record* instead, with format 2. That has only what
-//! an archive cannot tell from the session's row and events, and no command carries it.
+//! an archive cannot tell from the session's row and events, and no command carries it. Version
+//! 0.7.0 restores without it.
 
 use model::api::SessionRow;
 use model::archived::Attach;

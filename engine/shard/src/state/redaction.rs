@@ -7,6 +7,10 @@
 //!
 //! The session's own readers get the redacted form in all three. A keeper has no readers: its
 //! events are redacted as soon as no fork shows them.
+//!
+//! The archiver skips a session while it has a held range. A follower may lag while a fork moves to
+//! its keeper. If it then reads the shared events from the archive or another member, an open tail
+//! of the fork can get the source's redacted form. The fork still has the text.
 
 mod content;
 pub(crate) mod pending;

@@ -1,5 +1,10 @@
 //! Tracks which sessions are not completely archived. Nothing is kept until an archiver has asked,
 //! so a server without one has no cost.
+//!
+//! No watermark shows which change of a title or metadata is archived. After a restart, a node
+//! therefore writes the recently changed sessions again. An older unarchived change waits for the
+//! session's next change. So does one that a deposed leader's watermark has confirmed, if the new
+//! leader's write of it fails.
 
 pub(crate) mod page;
 

@@ -1,5 +1,8 @@
 //! The keys of tables. They compare as bytes, so numbers are big-endian. The first byte is the
 //! section. A key holds ids, times and hashes, and no other text.
+//!
+//! Erasure leaves keys in place until a merge drops them. Until then, the 32-bit hash of a text in
+//! the metadata can confirm a guess.
 #![expect(clippy::big_endian_bytes, reason = "keys compare as bytes")]
 
 use model::doubling::HashRange;

@@ -6,6 +6,10 @@
 //!
 //! No request is there when a fork expires. Such a fork gets its bridge as soon as it has both an
 //! expiry and a fork.
+//!
+//! A bridge stays if the last fork that it leads to expires. Exports of 0.7.0 have no bridges, and
+//! neither has a fork whose expiry was set before 0.8.0. The receipts of earlier ancestors then
+//! miss the copied forks behind such a fork.
 
 use http::Problem;
 use model::api::SessionRow;

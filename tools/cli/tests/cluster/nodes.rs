@@ -65,6 +65,7 @@ fn a_node_is_replaced_with_an_empty_disk() {
     cluster.check(&sessions, 9);
 }
 
+/// A node is ready only when it votes in every group that it should hold.
 #[test]
 fn once_a_replaced_node_is_ready_another_may_go() {
     let mut cluster = Cluster::start();

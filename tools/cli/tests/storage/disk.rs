@@ -80,6 +80,7 @@ fn check(api: &Api, ids: &[String], heads: &[u64], bytes: usize) {
     }
 }
 
+/// An only voter takes its whole log as committed, and serves reads before it can write a vote.
 #[test]
 #[ignore = "needs root"]
 fn a_full_disk_refuses_appends_and_recovers() {

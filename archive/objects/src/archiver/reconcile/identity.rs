@@ -3,6 +3,9 @@
 //! The owner does that at once. A server that has not checked its ownership may run on a copy, so
 //! it waits until a running owner would have acted. A new id cuts off all evicted events, so a node
 //! without proof of the former id also waits for its peers.
+//!
+//! If the archive loses its id together with all counters, it gets a new id, unless a node first
+//! recognizes its evicted events there. The nodes then report those events as lost.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

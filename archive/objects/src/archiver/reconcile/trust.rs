@@ -3,6 +3,9 @@
 //!
 //! A node evicts only to the archive that it *trusts*. It copies to another one only if the cluster
 //! has changed as a whole, because the watermarks of its copies reach all replicas.
+//!
+//! A node reads evicted events only from the archive that it evicted them to, even if another one
+//! has the same events.
 
 use model::ids::ArchiveId;
 

@@ -2,6 +2,8 @@
 //! log, deleted sessions or evicted events can go. The shard therefore keeps as much allocated as
 //! its next flush may write, and some more. While the disk cannot supply that, the shard refuses
 //! clients' writes. Deletions, elections and some of the archiver's watermarks continue.
+//!
+//! A file system without `fallocate` has no reserve.
 
 use model::ids::{Duration, Instant, Now};
 

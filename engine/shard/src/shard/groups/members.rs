@@ -2,6 +2,9 @@
 //! into membership changes, one at a time. A new node first becomes a learner, and a voter when it
 //! has caught up. The node that it replaces leaves in the same step. A node that lost its disk is a
 //! new member under an old name, and replaces its predecessor in the same way.
+//!
+//! A removed node asks about its membership only if it knows that it should not hold the group, or
+//! hears of newer targets. If it misses both, its tails stay silent until the next read or restart.
 
 use std::collections::BTreeSet;
 

@@ -17,6 +17,9 @@
 //! Large chunks are never merged, so a session's record grows by one extent for each chunk with its
 //! events. A chunk stays while it has the blocks of a damaged record. Compaction also replaces a
 //! chunk in which an erasure has failed, and repairs its blocks on the way.
+//!
+//! Blocks that were evicted in place keep their space until their chunk goes, if the node crashes
+//! before it has punched their holes, or if a backup links the chunk.
 
 mod check;
 mod choice;

@@ -26,6 +26,14 @@
 //! the pass that replaces one which finds no room in step 3.
 //!
 //! Otherwise the node reports to the leader of each group, which empties the archives.
+//!
+//! If a full log has no room for the commit record of step 2, the blocks are overwritten without
+//! it. After a restart, that node cannot send the group's snapshot until the group has a quorum
+//! without the receiver.
+//!
+//! A pass waits for a running eviction, and ends it early after one pause between passes. All
+//! receipts of the shard wait while a block around redacted text cannot be rewritten, because the
+//! disk is full or no intact copy exists.
 
 mod absences;
 mod held_entries;

@@ -21,6 +21,10 @@
 //! During the snapshot the group applies nothing, but acknowledges entries and votes. It skips a
 //! split among the covered entries, so the child needs a snapshot of its own. The node keeps the
 //! child's entries, and does not vote in the child before a snapshot covers them.
+//!
+//! Healing needs one replica with all records of the group that can catch up from the leader's log.
+//! Otherwise an operator must act. While it heals, the node holds the whole group in memory. A
+//! rebuild needs room for a copy of the tables, and erasure waits for it.
 
 use std::collections::BTreeSet;
 

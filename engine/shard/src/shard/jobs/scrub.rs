@@ -9,6 +9,8 @@
 //!
 //! A *verification* is a checkpoint and then a whole circle without pauses, also if the scrub is
 //! off. Another node waits for it before it [discards its files](crate::cluster::replacement).
+//! A verification reads neither the log's segments nor evicted events. Instead, a node does not
+//! consent while it reports losses in its archive.
 
 mod circle;
 mod file_check;

@@ -1,6 +1,9 @@
 //! Partial partitions: some nodes cannot reach each other, while others reach both. The shard
 //! exchanges [link reports](crate::cluster::connectivity), and finds the groups that this node
 //! cannot serve any more. `leadership` moves leaders away from broken links.
+//!
+//! If the only voter that all members reach is drained, an idle group elects again every few
+//! seconds while the link is broken. Requests behind that link wait meanwhile.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,8 @@
 //! Appends by clients of the Durable Streams protocol. Such a client numbers its requests, not its
 //! events, and each of its processes has an epoch of its own.
+//!
+//! A repeated request that is not its producer's latest one reopens the receipt of the session's
+//! redactions, even if none of its messages is redacted. Constant retries keep it incomplete.
 
 use model::command::view::{AppendView, Common, DedupeRef, StreamHead};
 use model::ids::Seq;

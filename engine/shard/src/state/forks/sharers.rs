@@ -3,7 +3,7 @@
 //!
 //! A keeper takes the place of a deleted session among the bases, so the path from a session to its
 //! last forks stays whole. The id of a keeper begins with a mark of the session whose events it
-//! has.
+//! has. The keepers of 0.2.0 have no mark, so they are not found this way.
 
 use std::collections::VecDeque;
 

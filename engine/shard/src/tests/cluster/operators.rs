@@ -169,6 +169,7 @@ fn a_node_is_added_and_another_removed_while_all_goes_on() {
     assert_eq!(net.append("s", "last").seq.0, 61);
 }
 
+/// A leader changes no members while a connected node reports newer targets of operators.
 #[test]
 fn who_knows_less_than_others_moves_nothing() {
     let (mut net, fourth) = four();

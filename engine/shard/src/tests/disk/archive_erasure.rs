@@ -58,6 +58,7 @@ fn steps(world: &World, name: &str) -> Vec<(&'static str, bool)> {
     steps
 }
 
+/// The layout `v1` and PostgreSQL can hold only one incarnation of an id at a time.
 #[test]
 fn the_next_life_is_archived_once_the_objects_are_removed() {
     let mut world = world();

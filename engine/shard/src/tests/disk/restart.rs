@@ -88,6 +88,7 @@ fn all_requests_of_a_turn_share_one_write() {
     assert!(tickets.iter().all(|ticket| world.clients.replies.contains_key(ticket)));
 }
 
+/// The previous process's last write may still reach the disk, and name an unused snapshot file.
 #[test]
 fn what_a_late_batch_may_name_stays_until_one_of_this_life_is_durable() {
     let mut world = World::new(1, 40_000);

@@ -77,6 +77,7 @@ fn the_backlog_follows_the_packs_and_only_their_marks_confirm_a_row() {
     assert_eq!(world.restart().backlog(ARCHIVE), []);
 }
 
+/// Every change of a session's record puts the session into the archiver's backlog.
 #[test]
 fn the_renewal_of_an_expiry_is_archived_also_after_a_restart() {
     let mut world = with_events(1);

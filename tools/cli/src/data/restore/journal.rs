@@ -1,5 +1,8 @@
 //! What a run of `restore` leaves to later runs, on any node. The cluster stores it in a session
 //! that no client can name, so it is as durable as the sessions that it is about.
+//!
+//! A journal never expires. The last run erases the account, which may hold text. The journal of
+//! erasures stays, since an older source may still follow.
 
 use std::collections::HashSet;
 

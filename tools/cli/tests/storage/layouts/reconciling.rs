@@ -141,6 +141,7 @@ fn tuesday(archive: &Archive, server: &Server) -> [(&'static str, Vec<Value>); 4
     chats
 }
 
+/// The node is `degraded` until the archive has its erasures and its archived events again.
 fn an_older_archive_is_repaired(archive: &Archive) {
     let mut server = monday(archive);
     server.kill();
@@ -213,6 +214,7 @@ fn lost_events_degrade_until_accepted(archive: &Archive) {
     await_agreement(&server);
 }
 
+/// A single node on a detected copy must not give an archived seq to another event.
 fn a_restored_node_waits_for_newer_events(archive: &Archive) {
     let mut server = monday(archive);
     let older = backup(&server);

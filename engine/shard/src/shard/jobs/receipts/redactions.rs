@@ -5,6 +5,8 @@
 //! members erase it. Older records leave the archive too, because their fingerprints could confirm
 //! a guess. Each archiver remembers the range for a while, to clean the writes that it had
 //! prepared.
+//!
+//! A keeper's damaged object in the archive delays all later receipts of its group.
 
 use std::collections::BTreeSet;
 

@@ -28,6 +28,7 @@ fn matches(summary: &ListSummary, users: impl Iterator<Item = usize>) -> usize {
     users.filter(|user| !rules_out(summary, &sidebar(&format!("u{user}")))).count()
 }
 
+/// A list may skip a shard or a table only if that has no row for it.
 #[test]
 fn a_summary_has_all_later_keys_and_few_others() {
     const USERS: usize = 3_000;

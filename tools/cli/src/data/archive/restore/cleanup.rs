@@ -1,6 +1,9 @@
 //! Removes the text of deleted sessions that a lost cluster has left in its archive: the objects of
 //! its keepers, of expired sessions, and of deletions that it did not finish. Then waits until the
 //! nodes have noticed the restore.
+//!
+//! Only sessions that had expired before the archive's newest activity are erased, because one
+//! clock cannot prove a later expiry. The others are counted, and a later repetition erases them.
 
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;

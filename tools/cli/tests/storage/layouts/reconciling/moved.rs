@@ -36,6 +36,7 @@ fn copy(server: &Server, name: &str) -> PathBuf {
     path
 }
 
+/// A copy from a clean stop needs no comparison while its counter and seat are unchanged.
 fn only_the_newest_copy_skips_the_comparison(archive: &Archive) {
     let mut server = monday(archive);
     stop(&mut server);
