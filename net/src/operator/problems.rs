@@ -266,7 +266,7 @@ fn damage(report: &NodeReport) -> impl Iterator<Item = String> {
         let outlook = match report.unhealable_group {
             Some(group) => format!(
                 "no running node has group {group} intact: start the missing nodes, or else keep \
-                 the files of all nodes and combine their exports"
+                 the files of all nodes and restore from them"
             ),
             None => "a cluster heals that from an intact replica, and a single node may need a \
                      backup"

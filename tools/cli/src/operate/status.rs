@@ -1,6 +1,6 @@
 //! `status`: an aligned table of the cluster's nodes, a verdict, and an exit status for scripts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
@@ -71,6 +71,11 @@ pub(crate) fn text(overview: &Overview) -> String {
     let many = if count == 1 { "" } else { "s" };
     lines.push(format!("\n{verdict}: {count} node{many}, {groups} groups{on_the_move}"));
     lines.extend(overview.problems.iter().map(|problem| format!("- {}", escaped(problem))));
+    let causes: BTreeSet<&str> = overview.causes.iter().map(|row| row.cause.as_str()).collect();
+    if !causes.is_empty() {
+        let causes = Vec::from_iter(causes).join(", ");
+        lines.push(format!("look up in docs/operating/troubleshooting.md: {}", escaped(&causes)));
+    }
     lines.extend(described(nodes, "io", |report| report.io.as_deref()));
     lines.extend(described(nodes, "cores", |report| report.cores.as_deref()));
     lines.extend(overview.archives.iter().map(archive));

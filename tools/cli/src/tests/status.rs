@@ -38,6 +38,8 @@ fn the_table_is_aligned_and_lists_the_problems() {
         NodeRow { state: "suspect".to_owned(), report: None, ..node("bb", report.clone()) };
     let overview = Overview {
         problems: vec!["bb gives no sign of life".to_owned()],
+        causes: serde_json::from_str(r#"[{"cause": "node_down", "problem": "", "verdict": ""}]"#)
+            .unwrap(),
         groups_moving: 2,
         groups_without_leader: 1,
         ..overview("degraded", [node("a", report), silent])
@@ -48,7 +50,8 @@ a     ready    4       2      0    60 GiB (60 %)  1.5 GiB  0.1.0    1d 2h
 bb    suspect  4       2      0    -              -        -        -
 
 degraded: 2 nodes, 4 groups, 1 on the move
-- bb gives no sign of life";
+- bb gives no sign of life
+look up in docs/operating/troubleshooting.md: node_down";
     assert_eq!(text(&overview), expected);
 }
 

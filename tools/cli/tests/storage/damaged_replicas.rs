@@ -77,7 +77,7 @@ fn a_node_keeps_the_last_intact_tables_of_a_group() {
     }
     (0..3).for_each(|node| cluster.spawn(node));
     await_status(&cluster.nodes[2], "losses, b has damaged files or archive losses; if that");
-    await_status(&cluster.nodes[0], "combine their exports");
+    await_status(&cluster.nodes[0], "restore from them");
     assert!(chats.iter().all(|chat| has_text(cluster.nodes[2].data(), &title(chat))));
 
     (0..3).for_each(|node| cluster.kill(node));

@@ -86,6 +86,7 @@ fn the_page_of_limits_has_the_values_of_the_code() {
         "Cancelled requests": HTTP2_RESETS_MAX HTTP2_RESETS_SECONDS;
         "Time without reading": TAIL_STALL_SECONDS READER_STALL_SECONDS;
         "Unsent responses": RESPONSES_BYTES_MAX;
+        "Events in a core's": APPEND_EVENTS_ADMITTED APPEND_EVENTS_MIN;
         "Lists in progress": LISTS_ADMITTED;
         "Tails": TAILS_ADMITTED;
         "Memory for sessions": ;
