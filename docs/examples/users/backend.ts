@@ -1,28 +1,25 @@
-// Issues the page's token, and stores a message for the signed-in user.
+// Serves /api/token and /api/message without a framework: node --env-file backend.env backend.ts
 import { createServer, type IncomingMessage } from "node:http"
 import { text } from "node:stream/consumers"
-import { Starcite } from "starcite"
+import { POST as message } from "./message.ts"
+import { POST as token } from "./token.ts"
 
-const url = "http://127.0.0.1:4000"
-const backend = new Starcite(url, { token: process.env.STARCITE_TOKEN })
-
-async function issue(id: string, scopes: string[]) {
-  return (await backend.issueToken({ principal: { tenant_id: "acme", id, type: "user" }, scopes })).token
-}
+const routes = new Map([
+  ["POST /api/message", message],
+  ["POST /api/token", token],
+])
 
 async function handle(request: IncomingMessage) {
-  const id = "u1" // The id of the signed-in user.
-  if (request.method === "GET") return issue(id, ["session:read", "session:stop"])
-  const user = new Starcite(url, { token: () => issue(id, ["session:create", "session:read", "session:post"]) })
-  const chat = await user.create()
-  await chat.append("message", { text: await text(request) })
-  return chat.id
+  const route = routes.get(`${request.method} ${request.url}`)
+  if (!route) return new Response("Not found", { status: 404 })
+  const headers = { cookie: request.headers.cookie ?? "" }
+  return route(new Request("http://backend/", { method: "POST", headers, body: await text(request) }))
 }
 
-createServer((request, response) => {
-  response.setHeader("cache-control", "no-store") // A cache could pass the token to the next user.
-  handle(request).then(
-    body => response.end(body),
-    () => response.destroy(),
-  )
+createServer(async (request, response) => {
+  const result = await handle(request).catch(error => {
+    console.error(error)
+    return new Response(null, { status: error.code === "wrong_owner" ? 403 : 500 })
+  })
+  response.writeHead(result.status).end(await result.text())
 }).listen(3000, "127.0.0.1")

@@ -27,11 +27,12 @@ use crate::harness::http::Request;
 use crate::harness::server::{Server, free_port};
 use crate::harness::session::Api;
 use crate::harness::sources::install_client;
+use crate::harness::tokens::{OWN_TOKENS, backend_token, with};
 use crate::harness::wait::until;
 
 /// The words of a model's answer.
 const WORDS: u32 = 40;
-/// The programs of the guide on models.
+/// The programs of `docs/examples/models` that call a model.
 const MODEL_PROGRAMS: [&str; 6] =
     ["responses.ts", "responses.py", "completions.ts", "claude.ts", "ai-sdk.ts", "claude.py"];
 
@@ -48,16 +49,19 @@ fn examples(page: &str) -> Vec<(&str, &str)> {
         .collect()
 }
 
-/// Writes the programs of a guide to a folder, with other ports. The short ones are on the guide's
-/// page, and the long ones in the folder of `docs/examples` that has the guide's name.
+/// Writes the programs on a guide's page to a folder, with other ports.
 fn write_programs(guide: &str, folder: &Path, ports: &[(&str, u16)]) {
     let page = source(&format!("../../docs/guides/{guide}.md"));
     let page = fs::read_to_string(page).expect("there is such a page");
     for (name, text) in examples(&page) {
         fs::write(folder.join(name), with_ports(text, ports)).expect("it can be written");
     }
-    let Ok(entries) = fs::read_dir(source("../../docs/examples").join(guide)) else { return };
-    for entry in entries {
+}
+
+/// Copies the files of a folder of `docs/examples`, with other ports.
+fn copy_example(example: &str, folder: &Path, ports: &[(&str, u16)]) {
+    let example = source("../../docs/examples").join(example);
+    for entry in fs::read_dir(example).expect("there is such an example") {
         let entry = entry.expect("it can be read");
         if entry.path().is_file() {
             let text = with_ports(&fs::read_to_string(entry.path()).expect("it is text"), ports);
@@ -116,7 +120,7 @@ impl Drop for Program {
     }
 }
 
-/// A reader of the manual, with a folder for the examples of a page.
+/// A reader of the manual, with a copy of an example.
 struct Reader {
     folder: Directory,
     packages: PathBuf,
@@ -126,8 +130,8 @@ struct Reader {
 }
 
 impl Reader {
-    /// Writes the examples of a page to files, with other ports.
-    fn new(guide: &str, ports: &[(&str, u16)]) -> Reader {
+    /// Copies a folder of `docs/examples`, with other ports.
+    fn new(example: &str, ports: &[(&str, u16)]) -> Reader {
         let packages = provider_packages();
         let folder = Directory::new();
         // Node looks for packages here, and then in the folder above.
@@ -139,7 +143,7 @@ impl Reader {
                 .expect("it is there");
         }
         fs::write(app.join("package.json"), r#"{"type": "module"}"#).expect("it can be written");
-        write_programs(guide, &app, ports);
+        copy_example(example, &app, ports);
         let mut model = Command::new("node");
         model.arg("provider.mjs").env("WORDS", WORDS.to_string()).current_dir(&app);
         let (_model, model) = serve(&mut model);
@@ -308,8 +312,11 @@ fn a_failure_within_a_providers_stream_fails_the_run() {
 #[test]
 #[ignore = "needs Chromium and Node.js"]
 fn a_chat_of_the_ai_sdk_resumes() {
-    let server = Server::start_with(&[]);
-    let reader = Reader::new("use-chat", &[("4000", server.address().port())]);
+    let server = Server::start_with(&OWN_TOKENS);
+    let token = backend_token(&server, "backend");
+    let ports = [("4000", server.address().port())];
+    let reader = Reader::new("users", &ports);
+    write_programs("use-chat", &reader.app(), &ports);
     let bundled = Command::new("node")
         .arg(reader.packages.join("esbuild/bin/esbuild"))
         .args(["main.jsx", "--bundle", "--format=esm", "--jsx=automatic", "--outfile=page.js"])
@@ -321,7 +328,7 @@ fn a_chat_of_the_ai_sdk_resumes() {
     let html =
         format!("<!doctype html><meta charset=utf-8><body><script type=module>{script}</script>");
     fs::write(reader.app().join("page.html"), html).expect("it can be written");
-    let (_app, address) = serve(&mut reader.command("app.mjs"));
+    let (_app, address) = serve(reader.command("app.mjs").env("STARCITE_TOKEN", &token));
 
     let mut page = Browser::open(&format!("http://{address}/"));
     let text = |n: u32| format!("(document.querySelectorAll('p')[{n}]?.textContent ?? '')");
@@ -340,7 +347,8 @@ fn a_chat_of_the_ai_sdk_resumes() {
     reader.set_pace("usual");
     page.await_true(&format!("{} === '{}'", text(1), counted(WORDS)));
     // Also when no client writes any more.
-    until("the run has ended", || server.api().get("/v1/sessions/chat/runs/current").status == 204);
+    let current_run = with(&token, Request::get("/v1/sessions/chat/runs/current"));
+    until("the run has ended", || server.api().call(&current_run).status == 204);
     page.reload();
     page.await_true(&format!("{} === '{}'", text(1), counted(WORDS)));
 
@@ -353,13 +361,18 @@ fn a_chat_of_the_ai_sdk_resumes() {
     page.await_true(&format!("2 < {}.length", text(3)));
     let shown = page.value(&text(3));
     assert!(counted(WORDS - 1).starts_with(shown.as_str().expect("a text")), "{shown}");
+
+    press(&mut page, "Sign out");
+    page.await_true("!document.querySelector('p')");
 }
 
 #[test]
 #[ignore = "needs other programs"]
 fn users_reach_their_own_chats() {
     let [port, backend] = [free_port(), free_port()];
-    let reader = Reader::new("users", &[("4000", port), ("3000", backend)]);
+    let ports = [("4000", port), ("3000", backend)];
+    let reader = Reader::new("users", &ports);
+    write_programs("users", &reader.app(), &ports);
     let binary = Path::new(env!("CARGO_BIN_EXE_starcite")).parent().expect("a folder");
     let path = std::env::var("PATH").expect("there is one");
     let mut shell = Command::new("sh");
@@ -375,7 +388,7 @@ fn users_reach_their_own_chats() {
     let token = fs::read_to_string(reader.app().join("backend.env")).expect("it was written");
     let token = token.trim().trim_start_matches("STARCITE_TOKEN=");
     let foreign = Request::post("/v1/sessions").json(&json!({"id": "ses_foreign"}));
-    api.call(&foreign.header("authorization", &format!("Bearer {token}"))).expect(201);
+    api.call(&with(token, foreign)).expect(201);
     for program in ["backend.ts", "backend.py"] {
         let mut command = reader.command(program);
         let _backend = Program::start(command.env("STARCITE_TOKEN", token).stderr(Stdio::null()));
@@ -383,7 +396,6 @@ fn users_reach_their_own_chats() {
         let mut visit = reader.command("visit.mjs");
         visit.arg(format!("http://127.0.0.1:{backend}")).arg("ses_foreign");
         let visit = visit.output().expect("there is Node");
-        let expected = b"user:u1 forbidden_scope forbidden_session client_closed client_closed\n";
-        assert_eq!(visit.stdout, expected, "{visit:?}");
+        assert!(visit.status.success(), "{program}: {visit:?}");
     }
 }

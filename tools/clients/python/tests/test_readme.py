@@ -25,7 +25,7 @@ async def model() -> AsyncIterator[str]:
 
 
 def test_examples_run(shared_server: Server, capsys: pytest.CaptureFixture[str]) -> None:
-    first, second, _ = re.findall(r"```python\n(.+?)```", README, re.DOTALL)
+    first, second = re.findall(r"```python\n(.+?)```", README, re.DOTALL)
     names: dict[str, Any] = {}
 
     def close() -> None:

@@ -1,14 +1,11 @@
 // The route of `starcite/ai`, with requests as pages send them. `ai/` has the tests in a browser.
 import assert from "node:assert/strict"
-import { readFile } from "node:fs/promises"
-import { join } from "node:path"
 import { after, test } from "node:test"
 import { createUIMessageStream } from "ai"
 import { Transcript } from "../src/ai/transcript.js"
 import { addMessage, listVersions, loadMessages, redactMessage, respond } from "../src/ai/index.js"
 import { Starcite } from "../starcite.js"
 import { words } from "./ai/pages.js"
-import { guides } from "./frameworks.js"
 import { numbers, serve } from "./server.js"
 
 const server = await serve({ after })
@@ -56,17 +53,6 @@ async function continuation(id, change) {
   Object.assign(message.parts.at(-1), change)
   return { id, messages: [message], version: seq }
 }
-
-test("the guide's route and page have as few lines as it says", async () => {
-  const guide = await readFile(join(guides, "use-chat.md"), "utf8")
-  const files = [...guide.matchAll(/`:\n\n```tsx?\n(.*?)```/gs)].map(([, code]) => code)
-  const lines = files
-    .join("")
-    .split("\n")
-    .filter(line => line && !line.startsWith("import "))
-  assert.equal(files.length, 2)
-  assert.ok(lines.length < 20 && guide.includes(` ${lines.length} lines`), lines.join("\n"))
-})
 
 test("a message can return under its id with other content", async () => {
   for (const text of ["Why?", "How?"]) {

@@ -8,7 +8,7 @@ use std::process::Command;
 use serde_json::json;
 use services::python_package;
 
-use super::{Program, source, write_programs};
+use super::{Program, copy_example, source, write_programs};
 use crate::harness::directory::Directory;
 use crate::harness::server::Server;
 use crate::harness::session::Api;
@@ -27,7 +27,9 @@ export async function charge({ key, user }) {
 
 fn write_examples(server: &Server) -> Directory {
     let folder = Directory::new();
-    write_programs("feed", folder.path(), &[("4000", server.address().port())]);
+    let ports = [("4000", server.address().port())];
+    write_programs("feed", folder.path(), &ports);
+    copy_example("feed", folder.path(), &ports);
     folder
 }
 

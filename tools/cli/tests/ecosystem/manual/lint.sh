@@ -5,7 +5,7 @@ cp -r "$REPOSITORY/docs/examples" .
 ln -s "$PROVIDER_MODULES" node_modules
 cd examples
 
-node "$LINTER_MODULES/oxlint/bin/oxlint" --deny-warnings ./*.mjs ./*/*.mjs ./*/*.jsx ./*/*.ts product
+node "$LINTER_MODULES/oxlint/bin/oxlint" --deny-warnings ./*.mjs ./*/*.mjs ./*/*.jsx ./*/*.ts product use-chat
 mkdir -p node_modules/starcite
 ln -s "$CLIENT_MODULES/@types" node_modules/@types
 client=$REPOSITORY/tools/clients/typescript

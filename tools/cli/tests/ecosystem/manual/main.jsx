@@ -1,5 +1,5 @@
 // Mounts the page of use-chat.md, as an app's framework would.
 import { createRoot } from 'react-dom/client'
-import Chat from './page.tsx'
+import App from './app.tsx'
 
-createRoot(document.body).render(<Chat />)
+createRoot(document.body).render(<App chatId="chat" onSignOut={() => {}} />)

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use services::{node_project, python_requirements};
 
-use super::{Program, source, with_ports, write_programs};
+use super::{Program, copy_example, source, with_ports};
 use crate::harness::browser::Browser;
 use crate::harness::directory::Directory;
 use crate::harness::server::free_port;
@@ -72,7 +72,7 @@ fn the_product_passes_its_own_tests() {
 #[ignore = "needs Python"]
 fn the_python_backend_passes_its_own_tests() {
     let folder = Directory::new();
-    write_programs("python-backend", folder.path(), &[("4010", free_port())]);
+    copy_example("python-backend", folder.path(), &[("4010", free_port())]);
     let packages = std::env::join_paths([sources("python"), backend_packages()]).unwrap();
     let mut pytest = Command::new("python3");
     pytest.args(["-m", "pytest", "-q"]).env("PYTHONPATH", packages);

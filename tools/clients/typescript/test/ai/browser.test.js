@@ -17,7 +17,6 @@ import { guides } from "../frameworks.js"
 import { serveWithTokens } from "../issuer.js"
 import { folder, numbers } from "../server.js"
 import { eventually, launch } from "./browser.js"
-import { guideCode } from "./pages.js"
 
 const here = file => fileURLToPath(new URL(file, import.meta.url))
 const PAGE = join(await folder({ after }), "page.js")
@@ -309,9 +308,11 @@ test("the guide's page offers older messages under React Compiler", async () => 
     }),
   )
   const [, page] = /```tsx\n(.*?)```/s.exec(await readFile(join(guides, "use-chat.md"), "utf8"))
-  const source = `${page.replace('"http://127.0.0.1:4000"', `"${server.url}", { token: "${sign(3600)}" }`)}
+  const source = `${page}
     import { createRoot } from "react-dom/client"
-    createRoot(document.body).render(<Chat />)`
+    import { Starcite as Client } from "starcite"
+    const client = new Client("${server.url}", { token: "${sign(3600)}" })
+    createRoot(document.body).render(<Chat starcite={client} id="chat" />)`
   const parserOpts = { plugins: ["jsx", "typescript"] }
   const { code } = await transformAsync(source, {
     filename: "page.tsx",
@@ -354,11 +355,11 @@ const svelteModules = {
 }
 
 for (const [id, compilePage] of Object.entries(COMPILERS)) {
-  test(`the guide's page for ${id} loads, resumes and stops answers`, async () => {
+  test(`the example's page for ${id} loads, resumes and stops answers`, async () => {
     await open(second, id)
     await second.run("chat.sendMessage({ text: 'Hello' })")
     const settings = `"${server.url}", { token: "${sign(3600)}" }), "${id}", { headers: { "x-user": "ann" }, pageSize: 1, queue: true }`
-    const page = await guideCode(`starcite/ai/${id}`)
+    const page = await readFile(join(guides, `../examples/use-chat/chat.${id}`), "utf8")
     const source = page
       .replace('"http://127.0.0.1:4000"), "chat"', settings)
       .replace("Why is the sky blue?", "Count")

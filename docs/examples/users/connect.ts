@@ -2,8 +2,8 @@
 import { Starcite } from "starcite"
 
 async function token() {
-  const response = await fetch("/token", { cache: "no-store" })
-  if (!response.ok) throw new Error(`/token responded with ${response.status}`)
+  const response = await fetch("/api/token", { method: "POST" })
+  if (!response.ok) throw new Error(`/api/token responded with ${response.status}`)
   return response.text()
 }
 
