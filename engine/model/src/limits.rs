@@ -591,6 +591,12 @@ pub const LIST_PARTS_BESIDE_WRITES: usize = 4;
 pub const LISTS_BEGUN_PER_TURN: usize = 4;
 /// Lists that one node's clients have in progress, without the [reserve](shares).
 pub const LISTS_ADMITTED: usize = 256;
+/// Events in the appends that one core has in progress, without the [reserve](shares). That is
+/// about a tenth of a second of work, and many times what keeps three nodes busy.
+pub const APPEND_EVENTS_ADMITTED: usize = 32 * 1024;
+/// The fewest events for which a request counts there. Single appends then reach that bound, which
+/// spares light callers, before [`REQUESTS_PER_SHARD`].
+pub const APPEND_EVENTS_MIN: usize = 4;
 /// Lists in progress in one shard: what seven nodes admit, and the server's own.
 pub const LISTS_PER_SHARD: usize = 8 * LISTS_ADMITTED;
 /// Events on one page of a session's events.

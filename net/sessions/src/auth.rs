@@ -41,6 +41,7 @@ use std::time::{Duration, Instant, SystemTime};
 use callers::{Account, CoreCallers, Credential, Origin, Permit, Pool, Reason};
 use claims::Claims;
 use futures_util::future::Either;
+use http::link::Owner;
 use model::api::{DelegatedRead, Reply};
 use model::call::IntoCall;
 use model::claims::Reach;
@@ -49,6 +50,7 @@ use model::error::{Code, Refusal};
 use model::fence::{Creators, Fence};
 use model::ids::SessionId;
 use model::intent::CallerName;
+use model::limits::shares::Holder;
 use model::request::{Query, Request, What};
 use node::{Confirmation, Delegated, Gateway};
 use principal::Grant;
@@ -215,6 +217,12 @@ impl Caller {
     /// `EventStoreBackpressure`.
     pub fn hold(&self, pool: Pool) -> Result<Option<Permit>, Refusal> {
         self.account.as_ref().map(|account| account.hold(pool)).transpose()
+    }
+
+    /// Its counters at a shared bound.
+    #[inline]
+    pub(crate) fn holder(&self) -> Holder {
+        self.account.as_ref().map_or_else(Holder::default, |account| account.holder())
     }
 
     /// Whether the caller has transferred more bytes than its rate limit allows by now.

@@ -13,6 +13,7 @@ use model::ids::SessionId;
 use model::metric::Metric;
 use node::Gateway;
 
+use crate::append::backlog::Backlog;
 use crate::auth::{Auth, Caller, Gate, Head, api_key};
 use crate::changes::{Changes, NodeChanges};
 use crate::meters::Meters;
@@ -26,6 +27,7 @@ pub struct Shared {
     /// The key of the older APIs, if one is configured.
     pub api_key: Option<Secret>,
     pub meters: Meters,
+    pub appends: Backlog,
     /// Changes of sessions, for the topics that subscribe to them.
     pub changes: Changes,
     /// The same with the sessions' activity, for topics and streams.
@@ -49,6 +51,7 @@ impl Shared {
             gate: Gate::new(auth),
             api_key,
             meters: Meters::new(exposition),
+            appends: Backlog::default(),
             changes: Changes::start(&gateway, &changes.changes),
             activity: Changes::start(&gateway, &changes.activity),
             gateway,

@@ -29,13 +29,15 @@ pub(super) fn append(
     input: Read,
 ) -> impl Future<Output = Result<Bytes, Problem>> {
     let mut sent = input.and_then(|input| {
+        client.shared.appends.admit(&client.caller)?;
         let (call, payloads) =
             read(client, session, &input).map_err(|problem| input.explain(problem))?;
-        Ok((ask(client, call), payloads))
+        let charge = client.shared.appends.charge(&client.caller, payloads.count());
+        Ok((ask(client, call), payloads, charge))
     });
     poll_fn(move |cx| {
         let outcome = match &mut sent {
-            Ok((call, payloads)) => {
+            Ok((call, payloads, _)) => {
                 ready!(Pin::new(call).poll(cx)).map(|it| receipt(client, &it, payloads))
             }
             Err(problem) => Err(problem.clone()),
@@ -49,6 +51,15 @@ pub(super) fn append(
 enum Payloads {
     One(usize),
     Batch(Vec<usize>),
+}
+
+impl Payloads {
+    fn count(&self) -> usize {
+        match self {
+            Payloads::One(_) => 1,
+            Payloads::Batch(bytes) => bytes.len(),
+        }
+    }
 }
 
 /// Reads a request to append an event, or a list of events. No field outlives this: room for it

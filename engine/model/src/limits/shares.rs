@@ -129,9 +129,15 @@ impl Ledger {
         }
     }
 
+    /// Whether the policy allows the holder one more unit.
+    #[inline]
+    pub fn has_room(&self, holder: Holder, bound: Bound) -> bool {
+        self.all < bound.common || self.all < bound.ceiling(self.share(holder, 1))
+    }
+
     /// Adds one unit if the policy allows it. Returns whether it does.
     pub fn try_add(&mut self, holder: Holder, bound: Bound) -> bool {
-        let fits = self.all < bound.ceiling(self.share(holder, 1));
+        let fits = self.has_room(holder, bound);
         self.add(holder, fits.into());
         fits
     }

@@ -1,5 +1,6 @@
 //! A careless caller stops no other one, and the operator can see and suspend it.
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::http::{Connection, Request, Response};
@@ -148,6 +149,46 @@ fn one_user_does_not_take_all_session_memory() {
         refusal.refused(429, "session_store_backpressure");
     }
     service.refuses_only_the_user("session_memory");
+}
+
+#[test]
+fn one_users_batches_do_not_delay_other_callers() {
+    const EVENTS: usize = 1_000;
+    let service = Service::start(&[]);
+    service.create(&service.other, &json!({"id": "light"})).expect(201);
+    let batch = |token: &str, session: &str, number: usize| {
+        let event =
+            |n| json!({"type": "t", "payload": {}, "idempotency_key": format!("{number}-{n}")});
+        let body = json!({"events": (0..EVENTS).map(event).collect::<Vec<_>>()});
+        with(token, Request::post(&format!("/v1/sessions/{session}/append"))).json(&body)
+    };
+    let mut requests: Vec<Request> = (0..64).map(|n| batch(&service.ann, "s", n)).collect();
+    requests.push(batch(&service.other, "light", 0));
+    let open = |_| {
+        let mut connection = service.send(read());
+        connection.receive("GET").unwrap().expect(200);
+        connection
+    };
+    let mut connections: Vec<Connection> = requests.iter().map(open).collect();
+
+    // The node finds all requests at once, however slow this machine is.
+    service.server.signal(Signal::STOP);
+    for (connection, request) in connections.iter_mut().zip(&requests) {
+        connection.send(&request.bytes()).unwrap();
+    }
+    service.server.signal(Signal::CONT);
+    let mut responses: Vec<Response> =
+        connections.iter_mut().map(|it| it.receive("POST").unwrap()).collect();
+
+    responses.pop().unwrap().expect(201);
+    let (stored, refused): (Vec<_>, Vec<_>) = responses.iter().partition(|it| it.status == 201);
+    assert!((33..64).contains(&stored.len()), "{} batches are stored", stored.len());
+    for response in refused {
+        response.refused(429, "event_store_backpressure");
+    }
+    assert_eq!(service.call(&service.ann, read()).expect(200)["last_seq"], stored.len() * EVENTS);
+    service.refuses_only_the_user("appends");
+    service.call(&service.ann, batch(&service.ann, "s", 64)).expect(201);
 }
 
 #[test]
