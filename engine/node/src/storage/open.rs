@@ -4,13 +4,15 @@
 use std::borrow::Cow;
 use std::fs::{self, File};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use model::error::Fatal;
 use model::ids::{Placement, SessionId, ShardId};
-use model::limits::{EVENT_STORE_BYTES_PER_SHARD_MIN, SESSION_STORE_BYTES_PER_SHARD_MIN};
+use model::limits::{
+    EVENT_STORE_BYTES_PER_SHARD_MIN, SEGMENT_BYTES, SESSION_STORE_BYTES_PER_SHARD_MIN,
+};
 use runtime::direct;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
@@ -28,6 +30,7 @@ use crate::storage::files::no_space;
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::log_end;
 use crate::storage::manifest::Manifest;
+use crate::storage::reserve;
 
 /// Why a data directory or one of its shards cannot be used.
 #[derive(Debug, PartialEq, Eq)]
@@ -156,6 +159,23 @@ pub(crate) struct DiskFiles {
     pub(crate) progress: StartProgress,
 }
 
+impl DiskFiles {
+    /// Gives the room of removed files to the reserve, from which an unfinished flush may have
+    /// taken it. No shard runs yet, so no new segment can take it first.
+    fn refill_reserve(&self, removed_bytes: u64) -> Result<(), OpenError> {
+        // Without a bound, it would grow with each start that crashes during a flush.
+        let segments = list(self.dir.log(), layout::parse_segment)?.0.len() as u64;
+        let bytes_max = (segments + 1) * SEGMENT_BYTES;
+        let present = self.reserve_bytes()?;
+        let bytes = bytes_max.min(present + removed_bytes);
+        if present < bytes {
+            reserve::resize(&self.dir, bytes)
+                .map_err(|error| failed(&self.dir.reserve(), &error))?;
+        }
+        Ok(())
+    }
+}
+
 impl Files for DiskFiles {
     type Error = OpenError;
 
@@ -205,7 +225,10 @@ impl Files for DiskFiles {
         remove(log, &list(log, layout::parse_segment)?.1)?;
         let mut paths = list(path, layout::parse_file)?.1;
         paths.extend(others.iter().map(|name| self.dir.file(*name)));
-        remove(path, &paths)
+        let found = paths.iter().filter_map(|file| fs::metadata(file).ok());
+        let removed_bytes: u64 = found.map(|metadata| metadata.blocks() * 512).sum();
+        remove(path, &paths)?;
+        self.refill_reserve(removed_bytes)
     }
 
     fn trim(&mut self, segment: SegmentNumber, offset: u64) -> Result<(), OpenError> {
@@ -219,6 +242,10 @@ impl Files for DiskFiles {
             }
         });
         trimmed.map_err(|error| failed(&path, &error))
+    }
+
+    fn reserve_bytes(&self) -> Result<u64, OpenError> {
+        reserve::size(&self.dir).map_err(|error| failed(&self.dir.reserve(), &error))
     }
 
     fn damaged(&self, file: FileName, what: &str) -> OpenError {

@@ -15,6 +15,13 @@ const GROWTH_BYTES_MIN: u64 = 64 * 1024;
 /// The least that a write takes from it. A file system needs room for its own structures too.
 const RELEASE_BYTES_MIN: u64 = 256 * 1024;
 
+pub(super) fn size(dir: &ShardDir) -> io::Result<u64> {
+    match File::open(dir.reserve()) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
+        file => allocated(&file?),
+    }
+}
+
 /// Grows or shrinks the reserve, as far as the disk has room. Returns its size.
 pub(super) fn resize(dir: &ShardDir, bytes: u64) -> io::Result<u64> {
     let file = match open(dir) {

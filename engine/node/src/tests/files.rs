@@ -15,12 +15,15 @@ use runtime::write_priority::WritePriority;
 use shard::effect::{
     Completion, EraseBlocks, FileName, NoSpace, ReadId, ReadSource, SegmentNumber,
 };
+use shard::recovery::Files;
 
 use super::TempDir;
+use crate::status::start_progress::StartProgress;
 use crate::storage::cached_files::CachedFiles;
 use crate::storage::disk::probe;
 use crate::storage::files::{Done, FileWorker, Job, Work};
 use crate::storage::layout::ShardDir;
+use crate::storage::open::DiskFiles;
 
 const BLOCK: usize = 4096;
 const SEGMENT: u64 = 300 * 1024;
@@ -213,6 +216,21 @@ fn a_file_begun_anew_holds_nothing_of_the_old_one() {
     bench.write(file, 0, 2);
     bench.done(Work::Publish { file });
     assert_eq!(fs::read(bench.dir.file(file)).unwrap(), [2; BLOCK]);
+}
+
+#[test]
+fn a_start_gives_the_room_of_an_unfinished_chunk_to_the_reserve() {
+    let temp = TempDir::new();
+    let mut bench = Bench::new(temp.path(), SEGMENT);
+    bench.done(Work::Reserve { bytes: SEGMENT });
+    for block in 0..4 {
+        bench.write(FileName::Chunk(1), block, 1);
+    }
+    let dir = ShardDir::clone(&bench.dir);
+    let mut files = DiskFiles { dir, progress: StartProgress::default() };
+    files.remove(&[], &[]).unwrap();
+    assert_eq!(bench.names(), ["reserve.tmp"]);
+    assert!(SEGMENT + 4 * BLOCK as u64 <= files.reserve_bytes().unwrap());
 }
 
 #[test]

@@ -76,6 +76,14 @@ pub trait Files {
         Ok(())
     }
 
+    /// The size of the reserve of disk space.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn reserve_bytes(&self) -> Result<u64, Self::Error> {
+        Ok(0)
+    }
+
     /// The error for a file with invalid content.
     fn damaged(&self, file: FileName, what: &str) -> Self::Error;
 }
@@ -265,7 +273,9 @@ pub fn open<F: Files>(
         last_segment: SegmentNumber(recovered.next.segment.0 - 1),
         removed: recovered.remove.clone(),
     };
-    Ok((opening.finish(recovered, others), found))
+    let mut shard = opening.finish(recovered, others);
+    shard.files.space.reserve_mut().inherited_bytes = files.reserve_bytes()?;
+    Ok((shard, found))
 }
 
 /// Checks that a shard's directory is not that of another shard or node, before it is emptied.

@@ -195,6 +195,10 @@ impl Files for FakeDisk {
         Ok(())
     }
 
+    fn reserve_bytes(&self) -> Result<u64, String> {
+        Ok(self.reserved)
+    }
+
     fn damaged(&self, _: FileName, what: &str) -> String {
         what.to_owned()
     }

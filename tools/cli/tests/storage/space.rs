@@ -169,6 +169,34 @@ fn deletions_free_a_small_volume_also_after_restarts() {
     drop(server);
 }
 
+/// The start frees enough for two new segments only if it gives up the reserve.
+#[test]
+#[ignore = "needs root"]
+fn a_node_that_restarts_on_a_full_disk_flushes_its_log_and_recovers() {
+    const ROUNDS: usize = 28;
+    let (mut server, disk) = server_on_small_disk(400 * MIB);
+    server.add_environment(&[("STARCITE_EVENT_STORE_MAX_SIZE", "2GB")]);
+    server.run();
+    let mut chats = Chats::create(&server.api());
+    chats.append_to_each(&server.api(), ROUNDS);
+    let reserve = server.data().join("shard-0000/reserve.tmp");
+    until("the log has a spare segment, and the reserve covers the events", || {
+        segments(&server).len() == 3
+            && (ROUNDS * CHATS * EVENT_BYTES) as u64 + 4 * MIB
+                <= fs::metadata(&reserve).unwrap().len()
+    });
+    server.kill();
+    let oldest = segments(&server).remove(0);
+    disk.fill(0);
+
+    server.run();
+    // An append alone proves nothing: it may arrive before the node finds its disk full.
+    until("a flush releases the old log", || !oldest.exists());
+    chats.append_to_each(&server.api(), 1);
+    chats.check_first(&server.api());
+    drop(server);
+}
+
 /// A stopped server on the disk that `space/write` has filled. Its checkpoint has no tables.
 fn full_server_of_an_earlier_release() -> (Server, SmallDisk) {
     let (server, disk) = server_on_small_disk(180 * MIB);

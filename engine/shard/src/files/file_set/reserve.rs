@@ -29,6 +29,9 @@ pub(crate) struct Reserve {
     /// The records that a snapshot has yet to add to those. Their room is allocated in advance, so
     /// that two shards cannot count on the same free space.
     pub(crate) snapshot_bytes: u64,
+    /// What is left of its size at the start, until the log is replayed. The unflushed bytes are
+    /// not known before that, and new segments would take the room that it gave up meanwhile.
+    pub(crate) inherited_bytes: u64,
     /// The size that the request in flight asks for.
     requested: Option<u64>,
     /// Whether a write may have taken from it since that response.
@@ -76,7 +79,7 @@ impl Reserve {
     pub(crate) fn adjust(&mut self, unflushed_bytes: u64, now: Now) -> Option<DiskOp> {
         self.unflushed_bytes = unflushed_bytes;
         let steps = (unflushed_bytes + self.snapshot_bytes) / self.step_bytes;
-        let bytes = (steps + SPARE_STEPS) * self.step_bytes;
+        let bytes = self.inherited_bytes.max((steps + SPARE_STEPS) * self.step_bytes);
         let is_due = match self.retry_at {
             Some(at) => self.may_be_used || at <= now.monotonic,
             None => self.may_be_used || bytes != self.bytes,
@@ -101,6 +104,8 @@ impl Reserve {
     pub(crate) fn resized(&mut self, bytes: u64, is_for_log: bool, now: Now) {
         let requested = self.requested.take().expect("the disk responds to a request");
         self.bytes = bytes;
+        // The reserve must not stay short for room that a flush or the log has used.
+        self.inherited_bytes = self.inherited_bytes.min(bytes);
         self.retry_at = (bytes < requested || is_for_log).then_some(now.monotonic + RETRY_INTERVAL);
     }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use model::aligned::AlignedBuffer;
 use model::ids::{Duration, GroupId, Instant, Now};
 use model::limits::{APPENDS_WAITING_FOR_LOG_MAX, BLOCK_BYTES, LOG_READ_BYTES};
-use raft::{Body, Content, Entry, Message};
+use raft::{Body, Content, Entry, Index, Message};
 
 use crate::cluster::peer::PeerMessage;
 use crate::effect::{DiskOp, FileName, ReadId, ReadSource};
@@ -34,6 +34,8 @@ pub(crate) struct LogReads {
     /// Entries that the log held when the shard was opened, and how many are not applied yet.
     pub(crate) entries: u64,
     pub(crate) unapplied: u64,
+    /// The last of those entries in each group, until it is known to be applied.
+    ends: Vec<(GroupSlot, Index)>,
     /// Slots of groups that have such entries.
     groups: BTreeSet<GroupSlot>,
     /// Of those, groups whose entries are needed before they are committed.
@@ -73,15 +75,30 @@ impl LogReads {
         let has_stored = |slot: &GroupSlot| groups[*slot].node.stored(false).next().is_some();
         let statuses = groups.iter().map(|group| group.node.status());
         let entries = statuses.map(|status| status.last.0 - status.applied.0).sum();
+        let ends = groups.slots().map(|slot| (slot, groups[slot].node.status().last)).collect();
         let groups = groups.slots().filter(has_stored).collect();
-        LogReads { entries, unapplied: entries, groups, ..LogReads::default() }
+        LogReads { entries, unapplied: entries, ends, groups, ..LogReads::default() }
     }
 
     /// Adds a group that has got its entries after the start.
     pub(crate) fn add(&mut self, slot: GroupSlot, group: &Group) {
+        self.ends.push((slot, group.node.status().last));
         if group.node.stored(false).next().is_some() {
             self.groups.insert(slot);
         }
+    }
+
+    /// Returns whether each group has applied or replaced the entries that it had at the start.
+    /// `unapplied` can reach zero sooner, since the new entries of other groups lower it too.
+    pub(crate) fn check_replayed(&mut self, groups: &Groups) -> bool {
+        while let Some(&(slot, end)) = self.ends.last() {
+            let group = &groups[slot];
+            if group.applied().index < end.min(group.node.status().last) {
+                return false;
+            }
+            self.ends.pop();
+        }
+        true
     }
 
     /// Whether no entry is left on disk, and no append message waits.

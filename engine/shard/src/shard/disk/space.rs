@@ -66,6 +66,9 @@ impl Shard {
         if self.files.space.lacks_batch_room() {
             return;
         }
+        if self.log_reads.check_replayed(&self.groups) {
+            self.files.space.reserve_mut().inherited_bytes = 0;
+        }
         let mut unflushed_bytes = self.unflushed_bytes();
         if 0 < self.files.space.reserve().snapshot_bytes {
             // A running flush would otherwise spend the snapshot's room.

@@ -103,3 +103,23 @@ fn a_follower_that_diverges_before_the_leaders_oldest_entry_gets_a_snapshot() {
     assert_eq!(net.shard(deposed).facts().snapshots_installed, 1);
     assert_eq!(net.events(deposed, "s").len(), 40);
 }
+
+#[test]
+fn a_restarted_follower_keeps_its_reserve_until_a_leader_commits_its_log() {
+    let mut net = with_session();
+    (0..20).for_each(|number| _ = net.append("s", &noise(number, 3_600)));
+    net.pass(500);
+    let follower = net.follower();
+    assert!(SEGMENT_BYTES < net.disk(follower).reserved);
+    net.kill(follower);
+    net.cut.insert(follower);
+    net.restart(follower);
+    net.pass(2_000);
+    assert!(SEGMENT_BYTES < net.disk(follower).reserved);
+
+    net.cut.clear();
+    net.pass(5_000);
+    net.nodes.get_mut(&follower).unwrap().shard.as_mut().unwrap().flush_now();
+    net.pass(500);
+    assert!(net.disk(follower).reserved < SEGMENT_BYTES);
+}

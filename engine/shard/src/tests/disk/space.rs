@@ -33,6 +33,28 @@ fn the_reserve_covers_the_next_flush_and_shrinks_after_it() {
     assert_eq!(world.disk.reserved, idle);
 }
 
+#[test]
+fn a_start_keeps_the_reserve_until_the_log_is_replayed() {
+    let mut world = World::new(2, 1 << 20);
+    world.create("s");
+    world.pass(10_000);
+    let idle = world.disk.reserved;
+    for n in 0..40 {
+        world.append(append("s", None, &noise(n, 1_000))).unwrap();
+    }
+    world.pass(10_000);
+    let whole = world.disk.reserved;
+    assert!(idle < whole);
+
+    // The first tick precedes the first turn, as in a server.
+    let mut world = world.reopen();
+    world.pass(10_000);
+    assert_eq!(world.disk.reserved, whole);
+    world.shard.flush_now();
+    (0..3).for_each(|_| world.pass(10_000));
+    assert_eq!(world.disk.reserved, idle);
+}
+
 /// A flush needs room when a mark changes one large record among small ones.
 #[test]
 fn the_reserve_covers_a_changed_record_that_is_far_above_the_average() {
