@@ -1,4 +1,4 @@
-# Written by `cargo xtask docs`. docs/operating/alerts.md explains each rule.
+# Written by `cargo xtask docs`. docs/operating/troubleshooting.md has the remedies.
 groups:
   - name: starcite
     rules:
