@@ -22,6 +22,8 @@ impl Stream<'_> {
     async fn try_append(&self, mut request: Box<Request>) -> Handled {
         let headers = std::mem::take(request.headers_mut());
         let body = self.body(&headers, request.into_body()).await?;
+        let (appends, caller) = (&self.client.shared.appends, &self.client.caller);
+        appends.admit(caller)?;
         let producer = turn(&headers)?;
         let closes = head::closes(&headers);
         let content_type = head::text(&headers, &CONTENT_TYPE)?;
@@ -43,6 +45,7 @@ impl Stream<'_> {
             (messages, Some(content_type.into()))
         };
         let (count, payload_bytes) = (messages.len(), body.len());
+        let _charge = appends.charge(caller, count);
         let append = StreamAppend {
             content_type,
             messages,

@@ -1,5 +1,8 @@
 //! Bounds the appends that a core has begun and not answered. A core works in order of arrival, so
 //! every other request waits for them. The excess is refused before its body is parsed.
+//!
+//! Uploads do not count, since they slow down instead. Neither do the APIs whose requests take
+//! several steps.
 
 use std::cell::RefCell;
 
