@@ -1,7 +1,5 @@
 //! Sends appends to their shards, and counts them.
 
-pub mod backlog;
-
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Poll, ready};

@@ -1,5 +1,6 @@
 //! The state that all APIs of one core share.
 
+pub mod append_backlog;
 pub mod archive_lookup;
 
 use std::rc::Rc;
@@ -13,10 +14,10 @@ use model::ids::SessionId;
 use model::metric::Metric;
 use node::Gateway;
 
-use crate::append::backlog::Backlog;
 use crate::auth::{Auth, Caller, Gate, Head, api_key};
 use crate::changes::{Changes, NodeChanges};
 use crate::meters::Meters;
+use crate::shared::append_backlog::Backlog;
 use crate::shared::archive_lookup::ArchiveLookup;
 
 #[derive(Debug)]

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 
 use model::config::{
-    CA_FILE, Kind, Notice, SETTINGS, TOKEN, URL, Variable, WITHOUT_EFFECT, WithoutEffect,
-    other_names,
+    CA_FILE, Kind, Notice, SETTINGS, TOKEN, TOKEN_FILE, URL, Variable, WITHOUT_EFFECT,
+    WithoutEffect, other_names,
 };
 use model::error::{CarriedOut, Code, Fatal};
 use model::metric::{self, Metric};
@@ -18,7 +18,7 @@ pub(crate) const NOTE: &str =
     "<!-- Written by `cargo xtask docs` from the tables of `engine/model`. -->";
 
 /// These have no effect on a server, but configure its clients.
-const CLIENT_VARIABLES: [Variable; 3] = [URL, TOKEN, CA_FILE];
+const CLIENT_VARIABLES: [Variable; 4] = [URL, TOKEN, TOKEN_FILE, CA_FILE];
 
 /// Every generated document: its path and its text.
 pub(crate) fn all() -> Vec<(&'static str, String)> {
