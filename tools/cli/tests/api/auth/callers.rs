@@ -188,7 +188,7 @@ fn one_users_batches_do_not_delay_other_callers() {
     }
     assert_eq!(service.call(&service.ann, read()).expect(200)["last_seq"], stored.len() * EVENTS);
     service.refuses_only_the_user("appends");
-    service.call(&service.ann, batch(&service.ann, "s", 64)).expect(201);
+    service.server.api().call(&batch(&service.ann, "s", 64)).expect(201);
 }
 
 #[test]
