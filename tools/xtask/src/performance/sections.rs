@@ -187,7 +187,11 @@ const BATCHES: Section = Section {
         rows: &[
             ("$n bytes", &["100 x $n B, Starcite", "100 x $n B, Valkey"]),
             (
-                "100 MB of them, after a flush",
+                "100 MB of them, from memory",
+                &["100 MB of $n B from memory, Starcite", "100 MB of $n B from memory, Valkey"],
+            ),
+            (
+                "after a flush",
                 &["100 MB of $n B after a flush, Starcite", "100 MB of $n B after a flush, Valkey"],
             ),
         ],
