@@ -6,13 +6,13 @@ use crate::tree::File;
 /// How the paths of each part's pages begin, and their most words, code included. A page belongs to
 /// the first part that matches.
 pub(crate) const CEILINGS: [(&str, usize); 7] = [
-    ("README.md", 900),
-    ("docs/start/", 2_600),
-    ("docs/guides/", 12_300),
-    ("docs/operating/", 15_000),
-    ("docs/reference/", 15_000),
-    ("docs/internals/", 13_000),
-    ("", 3_000),
+    ("README.md", 850),
+    ("docs/start/", 2_500),
+    ("docs/guides/", 12_200),
+    ("docs/operating/", 14_800),
+    ("docs/reference/", 14_700),
+    ("docs/internals/", 11_900),
+    ("", 2_100),
 ];
 /// It grows with each release.
 const CHANGELOG: &str = "docs/CHANGELOG.md";
