@@ -231,7 +231,10 @@ impl Node {
 
     /// Answers a pre-vote request. Changes no durable state, whatever the answer.
     pub(crate) fn on_pre_vote_request(&mut self, message: &Message, last: EntryId) {
+        // A node whose disk is stuck would never send the vote that it promises. A candidate with
+        // a short log could then raise the term again and again, and keep the others from winning.
         let granted = self.term() < message.term
+            && self.hard.is_durable()
             && !self.hears_leader()
             && self.is_long_enough(last)
             && self.rejoin_permits_vote(last);

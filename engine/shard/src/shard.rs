@@ -621,12 +621,17 @@ impl Shard {
             self.look_at_hosting(now);
             self.order_splits(now);
         }
+        self.probe_disk(now);
         let stalled = self.drop_leaderships_if_stalled(now);
-        if self.neighbours.pulse_at <= now.monotonic && !stalled {
+        if self.neighbours.pulse_at <= now.monotonic {
             self.neighbours.pulse_at = now.monotonic + timing.pulse_interval;
-            self.check_health(now);
-            self.send_pulses(now);
-            self.check_links(now);
+            // A full disk stalls the log too, and its leaders must still hear of that.
+            self.neighbours.full.report_again();
+            if !stalled {
+                self.check_health(now);
+                self.send_pulses(now);
+                self.check_links(now);
+            }
         }
         if self.neighbours.order_at <= now.monotonic {
             self.neighbours.order_at = now.monotonic + ORDER_INTERVAL;

@@ -231,6 +231,11 @@ impl Wal {
         !self.proven && self.in_flight().is_none() && !self.pending()
     }
 
+    /// Has the next mark written although no batch needs it.
+    pub(crate) fn request_mark(&mut self) {
+        self.proven = false;
+    }
+
     /// A batch without records that proves the newest durable one, if that needs proof. It delays
     /// the next batch by one sync, so it should be written only when the log has been idle for a
     /// while.

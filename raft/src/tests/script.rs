@@ -78,6 +78,7 @@ scripts! {
     lost_messages
     pipelining
     pre_vote
+    pre_vote_stuck_disk
     quiet
     quiet_leader_deposed
     quiet_leader_gone

@@ -132,10 +132,11 @@ pub(crate) fn choose_transferee(
 
 /// The fastest slow voter, or else a drained one in the place of a leader that cannot serve.
 fn last_resort<'a>(leader: &LeaderView, voters: &'a [Candidate]) -> Option<&'a Candidate> {
-    // A willing voter that only lags, or has just failed, is worth waiting for. A silent one is
-    // only while the group is served.
-    let is_awaited =
-        |voter: &Candidate| voter.can_lead && (voter.lag.is_some() || !leader.cannot_serve);
+    // A willing voter that only lags is worth waiting for. One that is silent, or has just failed,
+    // is only while the group is served.
+    let is_awaited = |voter: &Candidate| {
+        voter.can_lead && (!leader.cannot_serve || (voter.lag.is_some() && !voter.is_failing))
+    };
     if !leader.must_resign || voters.iter().any(is_awaited) {
         return None;
     }

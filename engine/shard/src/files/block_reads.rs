@@ -203,6 +203,11 @@ impl Reads {
         self.in_flight.insert(read, (pending, source));
     }
 
+    /// The oldest read from disk of a single block, or else of a region.
+    pub(crate) fn oldest_read(&self) -> Option<ReadId> {
+        self.in_flight.keys().next().copied().or_else(|| self.ahead.oldest_read())
+    }
+
     /// The sessions whose blocks are being read, or will be.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = &SessionId> {
         let from_files = self.in_flight.values().map(|(read, _)| read);

@@ -56,6 +56,10 @@ impl ReadAhead {
         self.in_flight.values_mut().find(|it| it.region == region).map(|it| &mut it.waiting)
     }
 
+    pub(crate) fn oldest_read(&self) -> Option<ReadId> {
+        self.in_flight.keys().next().copied()
+    }
+
     pub(crate) fn is_busy(&self) -> bool {
         READS_AHEAD_IN_FLIGHT_MAX <= self.in_flight.len()
     }

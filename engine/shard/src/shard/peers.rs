@@ -7,3 +7,4 @@ pub(crate) mod health;
 pub mod neighbours;
 pub(crate) mod partitions;
 pub(crate) mod snapshot_export;
+mod stalled_disk;

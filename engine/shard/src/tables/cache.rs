@@ -157,6 +157,10 @@ impl PageCache {
         self.in_flight.is_empty()
     }
 
+    pub(crate) fn oldest_read(&self) -> Option<ReadId> {
+        self.in_flight.keys().next().copied()
+    }
+
     /// Whether a page counts as damaged only because the disk has not returned it.
     pub(crate) fn has_failing_reads(&self) -> bool {
         self.failures.values().any(|(_, cause)| *cause == Cause::Read)

@@ -49,6 +49,13 @@ fn a_drain_beside_a_wrong_clock_and_another_ailment_stops_no_write() {
 }
 
 #[test]
+fn an_idle_leader_whose_sessions_are_on_a_stuck_disk_resigns() {
+    let ailments = "nodes=3 cache=1 ailment=wrong-clock second=stuck-disk drain=none";
+    let runs = counts_of(&format!("--seeds 0..4 {OPTIONS} {ailments}"));
+    assert_eq!(runs.faults(Fault::TwoIllNodes), 4, "{runs}");
+}
+
+#[test]
 #[ignore = "slow"]
 fn no_two_ailments_stop_the_writes_of_a_majority() {
     for (seed, (_, first, _)) in AILMENTS.into_iter().enumerate() {

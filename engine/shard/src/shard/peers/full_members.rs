@@ -15,16 +15,16 @@ use crate::cluster::tag;
 use crate::shard::groups::replica::{Contents, Replica};
 use crate::shard::{GroupSlot, Shard};
 
-/// How long a node counts as declining entries after it has said so. It repeats that after each
-/// pulse. A node with room again must catch up at full speed, or it would never become ready.
+/// How long a node counts as declining entries after it has said so. It repeats that at the pace
+/// of pulses. A node with room again must catch up at full speed, or it would never become ready.
 const DECLINE_TTL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct FullMembers {
     /// The nodes that have reported a full disk, until their pulses say that they are ready.
     pub(super) nodes: BTreeMap<NodeId, FullNode>,
-    /// The slots of the groups whose leaders this shard has told since its last pulse.
-    pub(super) told: BTreeSet<GroupSlot>,
+    /// The slots of the groups whose leaders this shard has told in this interval of pulses.
+    told: BTreeSet<GroupSlot>,
     /// The leaders that have committed entries for which this shard has had no room, by slot.
     pub(crate) ahead: BTreeMap<GroupSlot, NodeId>,
     /// When this shard got its first Raft message. Its peers connect about then.
@@ -42,6 +42,10 @@ pub(super) struct FullNode {
 impl FullMembers {
     pub(crate) fn is_empty(&self) -> bool {
         self.nodes.is_empty()
+    }
+
+    pub(crate) fn report_again(&mut self) {
+        self.told.clear();
     }
 
     /// A full node takes the entries that remove it from a group, or split one.

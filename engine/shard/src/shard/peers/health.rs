@@ -18,6 +18,7 @@ use crate::cluster::sickness::{Diagnosis, Sickness, is_slow_sync, is_slow_trip};
 use crate::cluster::tag;
 use crate::cluster::vitals::{ReceivedVitals, SyncTimes, Vitals};
 use crate::shard::groups::moves::Moves;
+use crate::shard::peers::stalled_disk::WatchedRead;
 use crate::shard::{GroupSlot, Shard};
 
 /// Election timeouts after which a transfer has failed if its group still has no leader.
@@ -27,6 +28,7 @@ const UNDECIDED_TIMEOUTS_MAX: u64 = 10;
 pub(crate) struct Health {
     pub(crate) syncs: SyncTimes,
     pub(super) is_disk_stalled: bool,
+    pub(super) watched_read: Option<WatchedRead>,
     /// See [`Vitals::round_trip`].
     pub(crate) round_trip: Duration,
     diagnosis: Diagnosis,

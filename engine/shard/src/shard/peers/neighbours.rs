@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use model::cluster::{MemberId, NameTag};
 use model::command::Decoder;
 use model::ids::{Duration, GroupId, Instant, Micros, Now, Placement, ShardId};
-use model::limits::{LOG_STALL_TIMEOUT, NEIGHBOUR_RETENTION};
+use model::limits::NEIGHBOUR_RETENTION;
 use raft::{Body, Content, Message, NodeId, Role};
 
 use crate::cluster::admission::DeclineReason;
@@ -560,7 +560,6 @@ impl Shard {
             vitals: None,
         };
         let vitals = self.vitals(now);
-        self.neighbours.full.told.clear();
         let is_news = self.neighbours.said.replace(pulse) != Some(pulse);
         let slow_rounds = self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses);
         for (node, neighbour) in self.neighbours.nodes.iter_mut().filter(|(_, it)| it.linked) {
@@ -595,27 +594,6 @@ impl Shard {
             }
             self.fell_silent(node, shard, shards);
         }
-    }
-
-    /// Steps down if this node's own log has stalled: another leader could go on. Returns whether
-    /// it has stalled.
-    pub(crate) fn drop_leaderships_if_stalled(&mut self, now: Now) -> bool {
-        let stands = now.monotonic.since(self.log_writes.active_at);
-        self.health.is_disk_stalled = self.wal.in_flight().is_some() && LOG_STALL_TIMEOUT <= stands;
-        if !self.health.is_disk_stalled {
-            return false;
-        }
-        for slot in self.active_groups.involved.to_vec() {
-            let group = &mut self.groups[slot];
-            let has_others = 1 < group.node.membership().voters.len();
-            if has_others && group.node.status().role == Role::Leader {
-                group.node.step_down();
-                self.facts.leaderships_dropped += 1;
-                self.health.moves.record(MoveReason::StalledDisk, None);
-                self.wake(slot);
-            }
-        }
-        true
     }
 
     /// Whether a node is connected and the pulses of its shard for a group arrive.

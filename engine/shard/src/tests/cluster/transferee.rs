@@ -125,6 +125,8 @@ fn a_leadership_moves_or_stays_for_a_reason() {
         ("resigning cannot-serve", "1 drained, 3 full", Ok((1, LastResort))),
         ("resigning cannot-serve", "1 silent, 3 drained", Ok((3, LastResort))),
         ("resigning cannot-serve", "1 lagging, 3 drained", Err(UNFIT)),
+        ("resigning cannot-serve", "1 failing backed-off, 3 drained", Ok((3, LastResort))),
+        ("resigning", "1 failing backed-off, 3 slow", Err(UNFIT)),
         ("damaged", "1 damaged, 3 drained", Ok((3, Healing))),
         ("damaged", "1 damaged, 3 lagging", Err(UNFIT)),
         ("damaged resigning", "1 drained, 3 slow", Ok((3, LastResort))),

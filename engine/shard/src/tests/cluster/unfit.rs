@@ -1,11 +1,13 @@
 //! Nodes that answer, but keep crashing, cannot write to the archive, or decline entries.
 
 use histories::dice::noise;
+use model::api::EventsPage;
 use model::command::Create;
 use model::command::legacy::CreateExpiring;
 use model::expiry::Expiry;
-use model::ids::{Duration, GroupId};
+use model::ids::{Duration, GroupId, Seq};
 use model::limits::FULL_NODE_BYTES_PER_SECOND;
+use model::request::Query;
 use raft::NodeId;
 
 use crate::cluster::crashes::Crashes;
@@ -16,7 +18,7 @@ use crate::effect::Input;
 use crate::shard::Options;
 use crate::tests::cluster::sickness::balanced;
 use crate::tests::cluster::{Net, founders, has_entries, options};
-use crate::tests::world::{FakeDisk, blank, create, creation};
+use crate::tests::world::{FakeDisk, blank, create, creation, id};
 use crate::{Condition, LeadershipMove, MoveReason};
 
 /// Three founders with one group and other settings.
@@ -246,4 +248,54 @@ fn a_member_gets_few_entries_while_it_says_that_it_is_full() {
     net.holds = |_| false;
     net.pass(1_500);
     assert!(net.shard(full).is_ready());
+}
+
+#[test]
+fn a_member_keeps_saying_that_it_is_full_while_that_stalls_its_log() {
+    let mut net = cluster_with(|options| Options { log_kept_bytes: 1 << 20, ..options });
+    let full = net.follower();
+    net.call(&create("chat"));
+    let disk = net.disk(full);
+    (disk.full, disk.full_for_reserve, disk.log_writes_refused) = (true, true, u64::MAX);
+    for number in 0..50 {
+        net.append("chat", &noise(number, 4_000));
+    }
+    net.pass(3_000);
+    assert!(!net.shard(net.leaders()[&0]).neighbours().iter().all(|it| it.alive), "no pulses");
+
+    net.holds = has_entries;
+    let mut bytes = 0;
+    for _ in 0..500 {
+        net.pass(10);
+        for (from, to, message) in std::mem::take(&mut net.held) {
+            bytes += message.bytes() as u64;
+            net.give(to, Input::Peer { from, message });
+        }
+    }
+    assert!((1..6 * FULL_NODE_BYTES_PER_SECOND).contains(&bytes), "{bytes} bytes in 5 s");
+}
+
+#[test]
+fn an_idle_leader_whose_read_hangs_resigns_if_its_log_hangs_too() {
+    for is_log_stuck in [false, true] {
+        let mut net = cluster_with(|options| Options { hot_bytes_max: 64 * 1024, ..options });
+        net.call(&create("chat"));
+        for number in 0..50 {
+            net.append("chat", &noise(number, 4_000));
+            net.pass(20);
+        }
+        net.pass(3_000);
+        let leader = net.leaders()[&0];
+        let disk = net.disk(leader);
+        (disk.hold_reads, disk.hold_log) = (true, is_log_stuck);
+        let writes = disk.log_writes;
+        net.pass(3_000);
+        assert_eq!(net.disk(leader).log_writes, writes, "an idle disk is left alone");
+
+        let page = EventsPage { session: id("chat"), cursor: Seq(0), limit: 1 };
+        assert!(net.ask(leader, Query::Events(page)).is_none(), "the page waits for the disk");
+        net.pass(3_000);
+        assert_eq!(net.leaders()[&0] != leader, is_log_stuck);
+        assert!((1..=6).contains(&(net.disk(leader).log_writes - writes)));
+    }
 }
