@@ -30,7 +30,9 @@ impl Shard {
         let is_due = |it: WatchedRead| {
             it.since.max(self.log_writes.active_at) + PROBE_AFTER <= now.monotonic
         };
-        if watched.is_some_and(is_due) && !self.options.cluster.is_alone() {
+        // A write that finds no room would stall the log, and end the reads that still work.
+        let may_write = !self.files.space.no_space_to_write();
+        if watched.is_some_and(is_due) && may_write && !self.options.cluster.is_alone() {
             self.wal.request_mark();
         }
     }
