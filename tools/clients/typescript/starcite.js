@@ -3009,7 +3009,9 @@ function isHttpUrl(text) {
  * users, so each that cannot be sent is an error.
  * @param {Record<string, unknown>} filters
  */
-function listFilters({ metadata = {}, ...others }) {
+function listFilters(filters) {
+  // A default in the pattern would also replace `undefined`.
+  const { metadata, ...others } = { metadata: {}, ...filters }
   /** @type {(name: string, cause: string) => StarciteError} */
   const invalid = (name, cause) => {
     const code = name.startsWith("metadata") ? "invalid_metadata" : "invalid_list_query"

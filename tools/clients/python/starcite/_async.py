@@ -175,7 +175,7 @@ class AsyncStarcite:
         self,
         limit: int | None = None,
         *,
-        metadata: Mapping[str, str] | None = None,
+        metadata: Mapping[str, str] = {},
         **filters: Unpack[t.SessionFilters],
     ) -> AsyncGenerator[t.Session, None]:
         """Yields up to `limit` of the sessions that the token reaches, by id or with the most `recent` activity first.

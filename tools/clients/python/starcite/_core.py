@@ -374,10 +374,10 @@ def list_parameters(metadata: object, options: Mapping[str, object]) -> dict[str
         code = "invalid_metadata" if name.startswith("metadata") else "invalid_list_query"
         return StarciteError(f"GET {session_path()}", code, f"the filter `{name}` {cause}")
 
-    if metadata is not None and not isinstance(metadata, Mapping):
+    if not isinstance(metadata, Mapping):
         raise invalid("metadata", f"must be a mapping, not {type(metadata).__name__}")
     query = {}
-    for name, value in [*options.items(), *((f"metadata.{key}", text) for key, text in (metadata or {}).items())]:
+    for name, value in [*options.items(), *((f"metadata.{key}", text) for key, text in metadata.items())]:
         if name in ("order", "include", "archived", "cursor"):
             if value is None:
                 continue

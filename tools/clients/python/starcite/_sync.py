@@ -171,7 +171,7 @@ class Starcite:
         self,
         limit: int | None = None,
         *,
-        metadata: Mapping[str, str] | None = None,
+        metadata: Mapping[str, str] = {},
         **filters: Unpack[t.SessionFilters],
     ) -> Generator[t.Session, None, None]:
         """Yields up to `limit` of the sessions that the token reaches, by id or with the most `recent` activity first.

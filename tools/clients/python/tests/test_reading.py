@@ -137,7 +137,7 @@ def test_a_filter_that_cannot_be_used_is_an_error(starcite: Starcite) -> None:
     values: list[object] = [None, [], ["7"], {}, object(), float("nan")]
     filters: list[dict[str, Any]] = [{"metadata": {"user": value}} for value in values]
     filters += [{"forked_from": value} for value in values]
-    filters += [{"metadata": []}, {"metadata": ""}, {"metadata": {"user[]": "7"}}, {"user": "7"}]
+    filters += [{"metadata": None}, {"metadata": []}, {"metadata": ""}, {"metadata": {"user[]": "7"}}, {"user": "7"}]
     for wanted in filters:
         with pytest.raises(StarciteError, match="the filter `"):
             next(starcite.list(**wanted))

@@ -146,7 +146,7 @@ test("a filter that cannot be used is an error", async () => {
   const values = [undefined, null, [], ["7"], {}, NaN, () => "7"]
   const filters = [
     ...values.flatMap(value => [{ metadata: { user: value } }, { forkedFrom: value }]),
-    ...[null, [], "", 7, new Map([["user", "7"]]), { "user[]": "7" }].map(metadata => ({
+    ...[undefined, null, [], "", 7, new Map([["user", "7"]]), { "user[]": "7" }].map(metadata => ({
       metadata,
     })),
     { user: "7" },
