@@ -57,6 +57,22 @@ impl Service {
         connection
     }
 
+    /// The node finds all requests at once, however slow this machine is.
+    fn call_at_once(&self, requests: &[Request]) -> Vec<Response> {
+        let open = |_| {
+            let mut connection = self.send(read());
+            connection.receive("GET").unwrap().expect(200);
+            connection
+        };
+        let mut connections: Vec<Connection> = requests.iter().map(open).collect();
+        self.server.signal(Signal::STOP);
+        for (connection, request) in connections.iter_mut().zip(requests) {
+            connection.send(&request.bytes()).unwrap();
+        }
+        self.server.signal(Signal::CONT);
+        connections.iter_mut().map(|it| it.receive("POST").unwrap()).collect()
+    }
+
     fn repeat_until_refused(&self, request: &Request) -> Response {
         let mut responses = (0..1_000).map(|_| self.call(&self.ann, request.clone()));
         responses.find(|response| 400 <= response.status).expect("the user is refused")
@@ -164,21 +180,7 @@ fn one_users_batches_do_not_delay_other_callers() {
     };
     let mut requests: Vec<Request> = (0..64).map(|n| batch(&service.ann, "s", n)).collect();
     requests.push(batch(&service.other, "light", 0));
-    let open = |_| {
-        let mut connection = service.send(read());
-        connection.receive("GET").unwrap().expect(200);
-        connection
-    };
-    let mut connections: Vec<Connection> = requests.iter().map(open).collect();
-
-    // The node finds all requests at once, however slow this machine is.
-    service.server.signal(Signal::STOP);
-    for (connection, request) in connections.iter_mut().zip(&requests) {
-        connection.send(&request.bytes()).unwrap();
-    }
-    service.server.signal(Signal::CONT);
-    let mut responses: Vec<Response> =
-        connections.iter_mut().map(|it| it.receive("POST").unwrap()).collect();
+    let mut responses = service.call_at_once(&requests);
 
     responses.pop().unwrap().expect(201);
     let (stored, refused): (Vec<_>, Vec<_>) = responses.iter().partition(|it| it.status == 201);
@@ -189,6 +191,25 @@ fn one_users_batches_do_not_delay_other_callers() {
     assert_eq!(service.call(&service.ann, read()).expect(200)["last_seq"], stored.len() * EVENTS);
     service.refuses_only_the_user("appends");
     service.server.api().call(&batch(&service.ann, "s", 64)).expect(201);
+}
+
+#[test]
+fn the_excess_of_appends_to_a_durable_stream_is_refused_and_not_stored() {
+    const MESSAGES: usize = 1_000;
+    let service = Service::start(&[]);
+    let create = Request::new("PUT", "/v1/stream/numbers").json(&json!([]));
+    assert_eq!(service.call(&service.backend, create).status, 201);
+    let append = |_| {
+        let messages = json!(vec![0; MESSAGES]);
+        with(&service.backend, Request::post("/v1/stream/numbers")).json(&messages)
+    };
+
+    let responses = service.call_at_once(&(0..64).map(append).collect::<Vec<_>>());
+    let count = |status| responses.iter().filter(|it| it.status == status).count();
+    let (stored, refused) = (count(204), count(429));
+    assert!((33..64).contains(&stored) && stored + refused == 64, "{stored} and {refused}");
+    let row = service.call(&service.backend, Request::get("/v1/sessions/numbers")).expect(200);
+    assert_eq!(row["last_seq"], stored * MESSAGES);
 }
 
 #[test]
