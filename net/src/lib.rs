@@ -64,7 +64,7 @@ pub use sessions::auth::{Auth, BackendRequest, BackendTokens};
 pub use sessions::changes::NodeChanges;
 pub use sessions::meters::AppendMeters;
 pub use sessions::session::PlainChat;
-pub use subscriptions::{Webhooks, is_subscription};
+pub use subscriptions::{Webhooks, feed_of_leaf, is_subscription, is_webhook};
 pub use tls::{Announce, ClientStream, ClientTls, ClientTlsStream, ServerTls};
 
 /// Configuration of the listeners of one core.

@@ -42,8 +42,9 @@ use self::webhook::Guard;
 use crate::streams::offset::Offsets;
 
 pub(crate) use driver::drive;
+pub use feed::cleanup::feed_of_leaf;
 pub(crate) use inventory::list_all;
-pub use store::is_subscription;
+pub use store::{is_subscription, is_webhook};
 
 /// Characters that a segment of a path has as they are.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

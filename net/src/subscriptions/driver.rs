@@ -306,7 +306,8 @@ impl Driver {
                         known.take(&self.store, record);
                     }
                 }
-                SessionChange::Created(_) => self.has_others.set(true),
+                // A restored subscription appears only as activity.
+                SessionChange::Created(_) | SessionChange::Active(_) => self.has_others.set(true),
                 SessionChange::Deleted(_) => {
                     self.has_others.set(true);
                     self.may_have_orphans.set(true);

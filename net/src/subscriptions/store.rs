@@ -85,6 +85,12 @@ pub fn is_subscription(session: &SessionId) -> bool {
     id_of(session).is_some()
 }
 
+/// Whether a session holds a subscription that calls a webhook.
+pub fn is_webhook(row: &SessionRow) -> bool {
+    let calls = |kept: Kept| matches!(kept.state.settings.delivery, Delivery::Webhook(_));
+    is_subscription(&row.id) && serde_json::from_str(&row.metadata).is_ok_and(calls)
+}
+
 /// The subscription that a session holds.
 pub(super) fn id_of(session: &SessionId) -> Option<&str> {
     session.as_str().strip_prefix(SUBSCRIPTION_STATE)?.strip_prefix(FOLDER)

@@ -5,6 +5,7 @@ use futures_util::future::try_join_all;
 use http::Problem;
 use model::api::{List, SessionRow, Visibility};
 use model::call::Sessions;
+use model::ids::SessionId;
 use model::intent::FEED_STATE;
 
 use super::positions::{BY_FEED, BY_NAME, FIRST, Owner, leaf_session};
@@ -29,6 +30,12 @@ pub(in crate::subscriptions) async fn remove_orphans(store: &Store) -> Result<()
             None => return Ok(()),
         }
     }
+}
+
+/// The session of the feed whose positions a leaf holds.
+pub fn feed_of_leaf(row: &SessionRow) -> Option<SessionId> {
+    let owner = serde_json::from_str::<Owner>(&row.metadata).ok().filter(|_| is_leaf(row))?;
+    Some(session(&owner.subscription))
 }
 
 async fn remove(store: &Store, owner: &Owner) -> Result<(), Problem> {

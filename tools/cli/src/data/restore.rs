@@ -63,6 +63,9 @@ pub(crate) struct Restore {
     /// That cluster then stops archiving, evicting and erasing.
     #[arg(long)]
     take_over: bool,
+    /// Restore webhooks even if the server does not own the archive. They begin to deliver at once.
+    #[arg(long, conflicts_with = "more")]
+    webhooks: bool,
     #[command(flatten)]
     server: LocalServer,
     #[command(flatten)]
@@ -75,6 +78,8 @@ struct Run<'a> {
     target: &'a Target,
     /// `None` without an archive.
     settings: Option<&'a ArchiveSettings>,
+    takes_webhooks: bool,
+    skipped_webhooks: usize,
     erasures: Erasures<'a>,
     account: Account<'a>,
 }
@@ -131,7 +136,9 @@ impl Restore {
             ));
         }
         let erasures = Erasures::begin(target, journal, found).map_err(unfinished)?;
-        let mut run = Run { target, settings: settings.as_ref(), erasures, account };
+        let (settings, takes_webhooks) = (settings.as_ref(), self.webhooks);
+        let mut run =
+            Run { target, settings, takes_webhooks, skipped_webhooks: 0, erasures, account };
         run.import(&sources).map_err(unfinished)?;
         if self.more {
             let outcome = run.account.report_own();
@@ -177,7 +184,11 @@ impl Run<'_> {
 
         self.account.print(&faults)?;
         let (erased, count) = (self.erasures.totals(), faults.len());
-        output::line(&format!("{erased} runs_ended={runs_ended} not_restored={count}"))?;
+        let skipped = match self.skipped_webhooks {
+            0 => String::new(),
+            webhooks => format!(" webhooks_skipped={webhooks}"),
+        };
+        output::line(&format!("{erased} runs_ended={runs_ended} not_restored={count}{skipped}"))?;
         // It may hold users' text. The erasures hold only ids and numbers.
         self.account.erase().map_err(unfinished)?;
         self.erasures.finish().map_err(unfinished)?;
@@ -226,7 +237,8 @@ impl Run<'_> {
         let runs_ended = restoring.end_runs(cut_runs)?;
         self.erasures.apply_all(&sent.lineage)?;
         self.account.begin_round(target)?;
-        let subscriptions = restoring.subscriptions(&mut listed)?;
+        let (subscriptions, skipped) = restoring.subscriptions(&mut listed, self.takes_webhooks)?;
+        self.skipped_webhooks = skipped;
         check()?;
         self.account.settle(target, &subscriptions.shortfalls)?;
         sent.add(subscriptions);

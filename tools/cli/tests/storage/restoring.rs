@@ -20,6 +20,7 @@ mod round_trip;
 mod routers;
 mod runs;
 mod values;
+mod webhooks;
 
 use std::fs;
 use std::path::{Path, PathBuf};

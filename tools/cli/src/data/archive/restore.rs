@@ -11,6 +11,7 @@ mod cleanup;
 mod copy;
 pub(crate) mod ownership;
 mod reader;
+mod subscriptions;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -64,6 +65,9 @@ pub(crate) struct Restore {
     /// That cluster then stops archiving, evicting and erasing.
     #[arg(long)]
     take_over: bool,
+    /// Restore webhooks even if the server does not own the archive. They begin to deliver at once.
+    #[arg(long, conflicts_with = "sessions")]
+    webhooks: bool,
     /// Seconds until a run that is unfinished in the archive ends as lost. During this time
     /// `import` can continue the run from a backup.
     #[arg(
@@ -131,7 +135,7 @@ impl Restore {
         }
         let (mut listed, mut sent) =
             restoring.sessions((!self.all).then_some(restorable), restrictions)?;
-        sent.add(restoring.subscriptions(&mut listed)?);
+        sent.add(restoring.subscriptions(&mut listed, self.webhooks)?.0);
         output::line(&sent.sum.to_string())?;
         match restoring.end_runs(sent.cut_runs)? {
             0 => {}
@@ -211,19 +215,6 @@ impl<'a> Restoring<'a> {
             ));
         }
         Ok(restored)
-    }
-
-    /// Restores the subscriptions, which begin to deliver at once.
-    pub(crate) fn subscriptions(&self, listed: &mut Listed) -> Result<Sent, Failure> {
-        let mut sent = Sent::default();
-        for named in std::mem::take(&mut listed.last) {
-            if !named.is_empty() && self.target.failure().is_none() {
-                let (late, more) = self.restore(Some(named))?;
-                listed.damaged.extend(late.damaged);
-                sent.add(more);
-            }
-        }
-        Ok(sent)
     }
 
     /// Restores the sessions that carry restrictions into the archive, so that the cluster

@@ -7,10 +7,11 @@ use model::ending::NumberedLife;
 use model::fork::is_keeper;
 use model::history::RESTORE_JOURNALS;
 use model::ids::SessionId;
-use model::intent::{FEED_FIRST_LEAF, FEED_STATE, RESTRICTION_COPIES, SUBSCRIPTION_STATE};
+use model::intent::RESTRICTION_COPIES;
 use net::IMPORT_BATCH_SESSIONS_MAX;
 
 use super::Restoring;
+use super::subscriptions::Subscriptions;
 use crate::base::failure::Failure;
 use crate::base::{output, parallel};
 use crate::data::import::Sender;
@@ -20,9 +21,7 @@ use crate::data::import::Sender;
 pub(crate) struct Listed {
     /// Keepers, and the journals of restores.
     pub(super) leftovers: Vec<NumberedLife>,
-    /// The sessions that start subscriptions, in the order in which they are restored last. A
-    /// feed would take a session that is not restored yet for a deleted one.
-    pub(super) last: [Vec<SessionId>; 2],
+    pub(super) subscriptions: Subscriptions,
     /// Sessions and packs whose descriptions cannot be read.
     pub(crate) damaged: Vec<String>,
     /// Why a named session is not there.
@@ -75,10 +74,7 @@ impl Restoring<'_> {
             listed.leftovers.extend(leftovers.iter().map(life));
             // The restore has begun with these.
             sessions.retain(|it| !it.row.id.as_str().starts_with(RESTRICTION_COPIES));
-            sessions.retain(|it| {
-                let round = late_round(it.row.id.as_str());
-                round.inspect(|round| listed.last[*round].push(it.row.id.clone())).is_none()
-            });
+            sessions.retain(|it| !listed.subscriptions.take(&it.row));
             after = page.next;
             if !enqueue(sessions, queue) || after.is_none() {
                 return Ok(());
@@ -131,14 +127,6 @@ impl Restoring<'_> {
             }
         }
         Ok(())
-    }
-}
-
-/// A feed needs its first leaf of positions, and a server removes a first leaf that has no feed.
-fn late_round(id: &str) -> Option<usize> {
-    match id.strip_prefix(FEED_STATE) {
-        Some(leaf) => leaf.ends_with(FEED_FIRST_LEAF).then_some(0),
-        None => id.starts_with(SUBSCRIPTION_STATE).then_some(1),
     }
 }
 
