@@ -233,8 +233,9 @@ impl Node {
     pub(crate) fn on_pre_vote_request(&mut self, message: &Message, last: EntryId) {
         // A node whose disk is stuck would never send the vote that it promises. A candidate with
         // a short log could then raise the term again and again, and keep the others from winning.
+        // But a group that is split off campaigns while its members still write the inherited term.
         let granted = self.term() < message.term
-            && self.hard.is_durable()
+            && (self.hard.is_durable() || self.hard.is_first_without_vote())
             && !self.hears_leader()
             && self.is_long_enough(last)
             && self.rejoin_permits_vote(last);

@@ -89,6 +89,11 @@ impl HardMarks {
         self.durable == self.accepted
     }
 
+    /// Whether no term is durable yet, and the node has not voted in the present one.
+    pub(crate) fn is_first_without_vote(&self) -> bool {
+        self.durable.term == Term(0) && self.accepted.vote.is_none()
+    }
+
     fn submit(&mut self) -> Option<HardState> {
         let changed = self.submitted != self.accepted;
         self.submitted = self.accepted;
